@@ -308,10 +308,8 @@ func (cfg *ClientConfig) newBase(pool *pgxpool.Pool) action.Client {
 
 	if webhooks := cfg.TenantWebhooks; webhooks != nil {
 		base.WebhookTopics = slices.Clone(webhooks.Topics)
-		base.CheckWebhookURL = func(url, secret string) error {
-			_, err := webhooks.Sender.Publisher(url, []string{secret})
-			return err
-		}
+		base.WebhookBody = webhooks.Body
+		base.CheckWebhookURL = webhooks.Sender.CheckURL
 	}
 	return base
 }

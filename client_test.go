@@ -501,19 +501,16 @@ func TestBlockedAddressIsLoggedOnceWithItsSetting(t *testing.T) {
 	t.Parallel()
 	blocked := NotSent(fmt.Errorf("http://canary.example: %w", httpclient.ErrAddress))
 	for name, c := range map[string]struct {
-		err        error
-		forTenants bool
-		warnings   int
+		err      error
+		warnings int
 	}{
 		"the operator's webhook": {err: blocked, warnings: 1},
-		"a tenant's endpoint":    {err: blocked, forTenants: true},
 		"another failure":        {err: NotSent(context.DeadlineExceeded)},
 	} {
 		var logged strings.Builder
 		r := &Relay{
-			cfg:        RelayConfig{Publisher: PublisherFunc(func(context.Context, Event) error { return c.err })},
-			log:        slog.New(slog.NewTextHandler(&logged, nil)),
-			forTenants: c.forTenants,
+			cfg: RelayConfig{Publisher: PublisherFunc(func(context.Context, Event) error { return c.err })},
+			log: slog.New(slog.NewTextHandler(&logged, nil)),
 		}
 
 		for range 3 {

@@ -52,7 +52,8 @@ const ProblemRequestsMisrouted = notifyqtype.ProblemRequestsMisrouted
 // [HealthUnknown] together with an error.
 //
 // A tenant's report omits the outbox, endpoints that were disabled manually, and all details of other tenants,
-// operators and workers. The operator's report lists tenants' endpoints only for [notifyqtype.ProblemSecretUnreadable].
+// operators and workers. The operator's report has a problem with a tenant's endpoint only for [notifyqtype.ProblemSecretUnreadable]
+// and [notifyqtype.ProblemHeadersFailing]. An endpoint that a relay has disabled is a [Reminder] there.
 //
 // The failures of a provider from Route.LookUp are only in its tenant's report. So are the jobs that wait or expire while it has
 // a hold, or a call that has taken over two seconds. Such an expired job has the ErrorCode "own_account_failing". A
@@ -150,7 +151,7 @@ func (c *Client) Register(ctx context.Context, settings ...Setting) error {
 
 	if t := c.cfg.TenantWebhooks; t != nil {
 		all = append(all, registration.Of(t.Sender)...)
-		all = append(all, webhooks.TopicsSetting(c.base()))
+		all = append(all, webhooks.Settings(c.base())...)
 	}
 
 	c.base().Registrations.Add(1)

@@ -30,6 +30,10 @@ const (
 // TopicRequestFinished is the topic of the event that has the outcome of an idempotency key. See [notifyqtype.TopicRequestFinished].
 const TopicRequestFinished = notifyqtype.TopicRequestFinished
 
+// TopicEndpointDisabled is the topic of the event for a tenant's webhook endpoint that a relay has disabled. See
+// [notifyqtype.TopicEndpointDisabled].
+const TopicEndpointDisabled = notifyqtype.TopicEndpointDisabled
+
 // Event is a message in the transactional outbox. It is published at least once. ID is the same on every attempt, so
 // receivers can use it to deduplicate.
 type Event struct {

@@ -26,15 +26,14 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/maintenance"
-	"github.com/notifyq/notifyq/internal/maintenance/endpointsecret"
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
 	"github.com/notifyq/notifyq/internal/maintenance/retention"
 	"github.com/notifyq/notifyq/internal/operate/events"
 	"github.com/notifyq/notifyq/internal/operate/inspect"
-	"github.com/notifyq/notifyq/internal/operate/webhooks"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
 	"github.com/notifyq/notifyq/internal/relay"
+	"github.com/notifyq/notifyq/internal/relay/tenants"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
@@ -141,7 +140,6 @@ type Relay struct {
 	newPurge             chan struct{}
 	started              atomic.Bool
 	blockedLoggedAt      atomic.Pointer[time.Time] // see warnOfBlockedAddress
-	forTenants           bool                      // it sends to tenants' endpoints
 	embedded             bool                      // it runs inside a worker, which registers its settings
 	usesEndpointSchedule bool                      // Retry is unset, so Endpoint.Schedule applies
 }
@@ -485,6 +483,8 @@ func (r *Relay) engineConfig(ownPool *pgxpool.Pool) relay.Config {
 		Random:          rand.Float64,
 		Thresholds:      inspect.FailureThresholds(),
 		Clock:           r.cfg.clock,
+
+		CircuitsStayClosed: testmode.Get(&r.cfg).DisableBreaker,
 	}
 
 	if r.runsPurges() {
@@ -591,9 +591,7 @@ func (r *Relay) publish(ctx context.Context, e *relay.Event) relay.Result {
 
 func (r *Relay) attempt(ctx context.Context, e Event) error {
 	err := publishOnce(ctx, r.cfg.Publisher, e)
-
-	// A tenant's URL is no reason to open a private network. The tenant sees the error in its delivery log.
-	if errors.Is(err, httpclient.ErrAddress) && !r.forTenants {
+	if errors.Is(err, httpclient.ErrAddress) {
 		r.warnOfBlockedAddress()
 	}
 	return err
@@ -632,13 +630,24 @@ func publishResult(err error) relay.Result {
 
 	class := resultOf(err)
 	after, _ := RetryDelay(err)
-	var overload interface{ Overloaded() bool }
-	return relay.Result{
+	result := relay.Result{
 		Class:      class,
 		RetryAfter: after,
-		Overloaded: errors.As(err, &overload) && overload.Overloaded(),
 		Error:      action.CleanText(string(class)+": "+err.Error(), maxEventErrorBytes),
 	}
+
+	if overload, ok := errors.AsType[overloadError](err); ok {
+		result.Overloaded = overload.Overloaded()
+		result.Status = overload.Status()
+	}
+	return result
+}
+
+// overloadError is what package webhook returns for the responses that ask for fewer requests.
+type overloadError interface {
+	error
+	Overloaded() bool
+	Status() int
 }
 
 // maxEventErrorBytes limits the publisher error stored with an event.
@@ -718,22 +727,15 @@ func (r *Relay) Stats() RelayStats {
 	return stats
 }
 
-// Defaults and limits for deliveries to tenants' endpoints.
-const (
-	defaultWebhookConcurrency  = 2000
-	defaultWebhookAttempts     = 10
-	defaultWebhookRetention    = 30 * 24 * time.Hour
-	tenantEndpointConcurrency  = 10
-	tenantEndpointDisableAfter = 5 * 24 * time.Hour
-)
-
 // tenantRelay is a Relay that publishes tenants' deliveries instead of the outbox. It shares no capacity or connections
 // with the operator's relay, and starts only when the first endpoint exists.
 type tenantRelay struct {
 	*Relay
-	webhooks TenantWebhooks
-	keys     *keyring.Ring
-	woken    chan struct{}
+	webhooks   TenantWebhooks
+	keys       *keyring.Ring
+	deliveries *tenants.Deliveries
+
+	relaysDisabled bool // see relay.Config.RelaysDisabled
 }
 
 func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (*tenantRelay, error) {
@@ -741,15 +743,16 @@ func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (*tenantRelay, error
 	if err != nil {
 		return nil, err
 	}
-	t := &tenantRelay{webhooks: *cfg.TenantWebhooks, keys: keys, woken: make(chan struct{}, 1)}
+	t := &tenantRelay{webhooks: *cfg.TenantWebhooks, keys: keys}
+	t.webhooks.Retention = cmp.Or(t.webhooks.Retention, tenants.DefaultRetention)
 
 	relayCfg := t.webhooks.Relay
 	if relayCfg.Topics != "" {
 		return nil, action.Invalid("TenantWebhooks.Relay.Topics", "must be empty, because each endpoint has its own filter")
 	}
 
-	relayCfg.Concurrency = cmp.Or(relayCfg.Concurrency, defaultWebhookConcurrency)
-	relayCfg.MaxAttempts = cmp.Or(relayCfg.MaxAttempts, defaultWebhookAttempts)
+	relayCfg.Concurrency = cmp.Or(relayCfg.Concurrency, tenants.DefaultConcurrency)
+	relayCfg.MaxAttempts = cmp.Or(relayCfg.MaxAttempts, tenants.DefaultMaxAttempts)
 	relayCfg, err = cfg.relayConfig("TenantWebhooks.Relay", relayCfg)
 	if err != nil {
 		return nil, err
@@ -762,15 +765,22 @@ func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (*tenantRelay, error
 	}
 
 	t.embedded = true
-	t.forTenants = true
+	t.relaysDisabled = cfg.Publisher != nil && cfg.Relay.takes(topics.EndpointDisabled)
 	t.peer = listen.NewPeer(store.KindEvents, "tenants", relayLoop{t.Relay})
 	t.store.UseDeliveries()
 	t.store.RecordsOrigin = cfg.recordsOrigin()
+	t.deliveries = tenants.New(tenants.Config{
+		Store:     t.store,
+		Logger:    t.log,
+		Keys:      keys,
+		Reencrypt: len(t.webhooks.EncryptionKeys) > 1,
+		Retention: t.webhooks.Retention,
+		Schedule:  string(ScheduleWebhooks),
+		Sender:    t.webhooks.Sender,
+		Headers:   t.webhooks.Headers,
+		Classify:  publishResult,
+	})
 	return t, nil
-}
-
-func (t *tenantRelay) retention() time.Duration {
-	return cmp.Or(t.webhooks.Retention, defaultWebhookRetention)
 }
 
 // settings returns what must match among the processes that use tenants' endpoints. t may be nil.
@@ -782,103 +792,23 @@ func (t *tenantRelay) settings() []registration.Setting {
 
 	all := []registration.Setting{
 		t.keys.Setting(),
-		registeredSetting("TENANT_WEBHOOK_RETENTION_DAYS", "TenantWebhooks.Retention", t.retention()),
+		registeredSetting("TENANT_WEBHOOK_RETENTION_DAYS", "TenantWebhooks.Retention", t.webhooks.Retention),
+		registeredSetting("TENANT_WEBHOOK_HEADERS", "TenantWebhooks.Headers", t.webhooks.Headers != nil),
 		registeredSetting("WEBHOOK_MAX_ATTEMPTS", "TenantWebhooks.Relay.MaxAttempts", t.cfg.MaxAttempts),
 	}
 	return append(all, registration.Of(t.webhooks.Sender)...)
 }
 
-// checkForEndpoints makes a relay that has not started look for the first endpoint.
-func (t *tenantRelay) checkForEndpoints() {
-	select {
-	case t.woken <- struct{}{}:
-	default:
-	}
-}
-
-// run waits for an endpoint on the worker's connections, and then runs the relay. Creating an endpoint sends a NOTIFY, so
-// the wait needs to poll only while the worker is not listening.
-func (t *tenantRelay) run(ctx context.Context, ownPool *pgxpool.Pool, listening func() bool) error {
-	mustCheck := true
-	for ctx.Err() == nil {
-		select {
-		case <-t.woken:
-			mustCheck = true
-		default:
-		}
-
-		if mustCheck || !listening() {
-			inUse, err := t.endpointsInUse(ctx, ownPool)
-			if inUse {
-				return t.Relay.run(ctx, t.engineConfig)
-			}
-			mustCheck = err != nil // the worker logs database errors
-		}
-
-		timing.Sleep(ctx, timing.Jitter(time.Second, rand.Float64()))
+// run waits for an endpoint on the worker's connections, and then runs the relay.
+func (t *tenantRelay) run(ctx context.Context, workerPool *pgxpool.Pool, listening func() bool) error {
+	if !t.deliveries.AwaitEndpoint(ctx, workerPool, listening) {
+		return nil
 	}
 
-	return nil
-}
-
-func (t *tenantRelay) endpointsInUse(ctx context.Context, ownPool *pgxpool.Pool) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
-	defer cancel()
-	return t.store.WebhooksInUse(ctx, ownPool)
-}
-
-func (t *tenantRelay) engineConfig(ownPool *pgxpool.Pool) relay.Config {
-	cfg := t.Relay.engineConfig(ownPool)
-	cfg.Tenants = true
-	cfg.Endpoint = tenantEndpointOf
-	cfg.Publish = t.publish
-
-	cfg.Tasks = func(db maintenance.Database) []maintenance.Task {
-		tasks := []maintenance.Task{retention.Deliveries(db, t.retention()), endpointsecret.RetryTask(db)}
-		if len(t.webhooks.EncryptionKeys) > 1 {
-			tasks = append(tasks, endpointsecret.ReencryptTask(db, t.keys))
-		}
-		return tasks
-	}
-	return cfg
-}
-
-func tenantEndpointOf(e *relay.Event) relay.Endpoint {
-	to := e.Delivery.Endpoint
-	if to == nil {
-		return relay.Endpoint{}
-	}
-
-	return relay.Endpoint{
-		Name:         to.ID,
-		Target:       to.Target,
-		Concurrency:  tenantEndpointConcurrency,
-		DisableAfter: tenantEndpointDisableAfter,
-		Schedule:     string(ScheduleWebhooks),
-	}
-}
-
-func (t *tenantRelay) publish(ctx context.Context, e *relay.Event) relay.Result {
-	to := e.Delivery.Endpoint
-	if to == nil {
-		return publishResult(Permanent(errors.New("the endpoint was deleted, or row-level security hides it")))
-	}
-
-	secrets, err := endpointsecret.Open(t.keys, to)
-	if err != nil {
-		// The endpoint is not at fault, and another worker may have the key. The delay grows in case none does.
-		t.log.Error("webhook.secret_unreadable", "endpoint", to.ID)
-		age := e.ClaimedAt.Sub(e.CreatedAt)
-		delay := min(max(age/4, time.Second), 10*time.Minute)
-		return relay.Result{Class: relay.Skipped, Error: store.SecretUnreadable, RetryAfter: delay}
-	}
-
-	p, err := t.webhooks.Sender.Publisher(to.URL, secrets)
-	if err != nil {
-		return publishResult(NotSent(webhooks.URLError(err)))
-	}
-
-	event := eventOf(e)
-	event.ID = e.Delivery.EventID
-	return publishResult(publishOnce(ctx, p, event))
+	return t.Relay.run(ctx, func(ownPool *pgxpool.Pool) relay.Config {
+		cfg := t.engineConfig(ownPool)
+		cfg.RelaysDisabled = t.relaysDisabled
+		t.deliveries.Configure(&cfg, ctx.Done())
+		return cfg
+	})
 }

@@ -248,6 +248,9 @@ func (cfg *WorkerConfig) applyUserDefaults() {
 	if users := cfg.stages().Users; users != nil {
 		cfg.Client = cmp.Or(cfg.Client, users.Queue)
 	}
+	if cfg.stages().ProvidersOptional && cfg.leavesJobs() {
+		cfg.dropJobSettings()
+	}
 }
 
 // The values that core.Of returns.

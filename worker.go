@@ -613,7 +613,7 @@ func (w *Worker) listen(
 	}
 	if w.tenantRelay != nil {
 		peers = append(peers, w.tenantRelay.peer)
-		wake[store.KindEvents] = w.tenantRelay.checkForEndpoints
+		wake[store.KindEvents] = w.tenantRelay.deliveries.CheckForEndpoints
 	}
 
 	l, wait := dbpool.Listen(ctx, ownPool, listen.Config{

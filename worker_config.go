@@ -584,6 +584,22 @@ func (cfg *WorkerConfig) validateWithoutProviders() error {
 	return nil
 }
 
+// dropJobSettings clears the fields that validateWithoutProviders refuses.
+func (cfg *WorkerConfig) dropJobSettings() {
+	cfg.stages().Users = nil
+	cfg.Prepare = nil
+	cfg.Resolve = nil
+	cfg.RateLimits = nil
+	cfg.RequestEvents = false
+
+	if cfg.outboxOnly() {
+		cfg.Retention = 0
+		cfg.Archive = nil
+		cfg.AuditRetention = 0
+		cfg.Settings = nil
+	}
+}
+
 func (cfg *WorkerConfig) validateProvider(field string, provider ProviderConfig) error {
 	longest := max(maxTimeout, cfg.Lease-LeaseMargin)
 	switch {

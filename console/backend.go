@@ -9,6 +9,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/sibling"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -31,6 +32,12 @@ func newBackend(client *notifyq.Client, log *slog.Logger) backend {
 func (b backend) forTenant(tenant string) backend {
 	b.client = b.client.ForTenant(tenant)
 	b.base = b.base.ForTenant(tenant)
+	return b
+}
+
+func (b backend) forCustomer(tenant string) backend {
+	b.client = sibling.ForCustomer(b.client, tenant)
+	b.base = core.Of(b.client)
 	return b
 }
 

@@ -17,6 +17,8 @@
 //
 // All links are relative, so the console works under any path prefix. Recipients, errors and payloads are masked. A
 // user can reveal them for one job at a time; the user and their reason are recorded in the audit log.
+//
+// [Portal] serves only the pages of webhook endpoints, to your customers and in your brand.
 package console
 
 import (
@@ -28,6 +30,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/brand"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/server/form"
@@ -73,7 +76,8 @@ type Viewer struct {
 	// Tenant, if set, limits the user to that tenant's jobs and hides details of operators and workers.
 	Tenant *string
 
-	// NoReveal prevents the user from revealing recipients, payloads and unmasked errors.
+	// NoReveal prevents the user from revealing recipients, payloads and unmasked errors. It also hides the bodies and responses
+	// of tenants' webhooks, which other users see without giving a reason.
 	NoReveal bool
 
 	// MayViewUsers shows the people that package users stores, with their contacts, preferences and notices. The console's
@@ -92,6 +96,18 @@ var errNoTenant = errors.New("console: access denied; set Viewer.Tenant or Viewe
 
 // Handler returns a handler that serves the console at "/". Use [http.StripPrefix] to mount it under a prefix.
 func Handler(client *notifyq.Client, o Options) http.Handler {
+	s := newSite(client, o)
+	for _, origin := range o.Origins {
+		if err := s.crossOrigin.AddTrustedOrigin(origin); err != nil {
+			s.options.Logger.Error("console.origin_unusable", "error", err)
+		}
+	}
+
+	s.handle(s.routes())
+	return withSecurityHeaders(contentSecurityPolicy("'self'", "'none'"), s.crossOrigin.Handler(s.mux))
+}
+
+func newSite(client *notifyq.Client, o Options) *site {
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}
@@ -106,20 +122,18 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 		shared:  newSharedCache(b),
 	}
 
-	for _, origin := range o.Origins {
-		if err := s.crossOrigin.AddTrustedOrigin(origin); err != nil {
-			o.Logger.Error("console.origin_unusable", "error", err)
-		}
-	}
-
 	s.crossOrigin.SetDenyHandler(http.HandlerFunc(s.rejectCrossOrigin))
-	for pattern, serve := range s.routes() {
+	return s
+}
+
+// handle registers the routes, the assets and the page for all other paths.
+func (s *site) handle(routes map[string]func(*request) error) {
+	for pattern, serve := range routes {
 		s.mux.HandleFunc(pattern, s.authenticated(serve))
 	}
 
 	s.mux.HandleFunc("GET /assets/{file}", s.serveAsset)
 	s.mux.HandleFunc("/", s.authenticated(func(*request) error { return errNoPage }))
-	return withSecurityHeaders(s.crossOrigin.Handler(s.mux))
 }
 
 // site holds the state shared by all requests.
@@ -131,6 +145,7 @@ type site struct {
 	mux         *http.ServeMux
 	crossOrigin http.CrossOriginProtection
 	shared      *sharedCache // use request.cache to read it
+	brand       *brand.Brand // nil unless the site is a portal
 }
 
 // routes maps patterns to handlers. GET requests never change anything.
@@ -138,6 +153,7 @@ func (s *site) routes() map[string]func(*request) error {
 	routes := s.jobRoutes()
 	maps.Copy(routes, s.controlRoutes())
 	maps.Copy(routes, s.webhookRoutes())
+	maps.Copy(routes, s.receiverRoutes())
 	maps.Copy(routes, userRoutes())
 	return routes
 }
@@ -224,7 +240,7 @@ func userRoutes() map[string]func(*request) error {
 	}
 }
 
-// webhookRoutes manage the endpoints of tenants and of the operator.
+// webhookRoutes manage the endpoints of tenants. The portal serves them too.
 func (s *site) webhookRoutes() map[string]func(*request) error {
 	return map[string]func(*request) error{
 		"GET /webhooks":                 s.serveWebhooks,
@@ -239,6 +255,13 @@ func (s *site) webhookRoutes() map[string]func(*request) error {
 		"POST /webhooks/{name}/delete":  formAction(serveWebhook, deleteWebhook),
 		"GET /webhooks/{name}/{action}": redirectToWebhook,
 
+		"GET /webhooks/{name}/deliveries/{event}": serveDelivery,
+	}
+}
+
+// receiverRoutes manage the operator's endpoints and events.
+func (s *site) receiverRoutes() map[string]func(*request) error {
+	return map[string]func(*request) error{
 		"GET /receivers":                     requireAllTenants(s.serveEndpoints),
 		"GET /receivers/events":              requireAllTenants(s.serveParkedEvents),
 		"POST /receivers/enable":             requireAllTenants(formAction(s.serveParkedEvents, s.enableEndpoint)),
@@ -307,13 +330,12 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout+s.parts.margin)
 		defer cancel()
 
-		req := &request{site: s, w: w, viewer: viewer, backend: s.backend}
-		if viewer.Tenant != nil {
-			req.backend = s.forTenant(*viewer.Tenant)
-		}
-
+		req := &request{site: s, w: w, viewer: viewer, backend: s.backendOf(viewer)}
 		ctx, req.warnings = req.client.WithWarnings(ctx)
 		warn.CollectorOf(ctx).Console = true
+		if s.isPortal() { // warnings are written for operators
+			req.warnings = func() string { return "" }
+		}
 		req.r = r.WithContext(ctx)
 
 		if form.FollowsRedirect(r) { // another process may have made the change
@@ -328,6 +350,16 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 			s.renderError(req, err)
 		}
 	}
+}
+
+func (s *site) backendOf(viewer Viewer) backend {
+	switch {
+	case s.isPortal():
+		return s.forCustomer(*viewer.Tenant)
+	case viewer.Tenant != nil:
+		return s.forTenant(*viewer.Tenant)
+	}
+	return s.backend
 }
 
 func (s *site) viewer(r *http.Request) (Viewer, error) {

@@ -100,6 +100,14 @@ func (s *site) renderError(req *request, err error) {
 
 // explain returns the message for err, and logs the server's faults.
 func (req *request) explain(err error) *pageError {
+	page := req.explainToOperator(err)
+	if req.isPortal() {
+		return explainToCustomer(err, page)
+	}
+	return page
+}
+
+func (req *request) explainToOperator(err error) *pageError {
 	if page, ok := errors.AsType[*pageError](err); ok {
 		return page
 	}

@@ -20,7 +20,7 @@ type pages map[string]func() *template.Template
 // parsePages parses each page with the shared layout. The templates are embedded, so an error is a bug and panics.
 func parsePages() pages {
 	frame := template.New("frame.html").Funcs(templateFuncs)
-	template.Must(frame.ParseFS(files, "pages/frame.html", "pages/parts.html", "pages/userlist.html"))
+	template.Must(frame.ParseFS(files, "pages/frame.html", "pages/parts.html", "pages/userlist.html", "pages/webhookparts.html"))
 
 	entries, err := files.ReadDir("pages")
 	if err != nil {

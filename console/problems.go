@@ -91,7 +91,8 @@ func (o *overview) ProblemGroups(viewer Viewer) []*problemGroup {
 
 func problemLink(p *notifyq.Problem, viewer Viewer) string {
 	isOwnEndpoint := viewer.Tenant != nil && p.Endpoint != ""
-	if p.Code == notifyqtype.ProblemSecretUnreadable || isOwnEndpoint {
+	isSkipped := p.Code == notifyqtype.ProblemSecretUnreadable || p.Code == notifyqtype.ProblemHeadersFailing
+	if isSkipped || isOwnEndpoint {
 		return webhookPath(p.Tenant, p.Endpoint, "")
 	}
 	if p.Topic != "" {

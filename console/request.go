@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/brand"
 	"github.com/notifyq/notifyq/internal/server/form"
 )
 
@@ -41,7 +42,7 @@ func (req *request) ctx() context.Context { return req.r.Context() }
 
 // root returns the relative URL of the console's root.
 func (req *request) root() string {
-	depth := strings.Count(strings.TrimPrefix(req.r.URL.Path, "/"), "/")
+	depth := strings.Count(strings.TrimPrefix(req.r.URL.EscapedPath(), "/"), "/")
 	if depth == 0 {
 		return "./"
 	}
@@ -52,6 +53,8 @@ func (req *request) root() string {
 type view struct {
 	Title       string
 	Name        string
+	Portal      *brand.Brand // nil in the console
+	Words       stateWords
 	Root        string // relative URL of the console's root
 	Section     string // the first segment of the path
 	Navigation  []navGroup
@@ -97,6 +100,8 @@ func (req *request) render(status int, page, title string, data any) {
 	shown := view{
 		Title:       title,
 		Name:        req.options.Name,
+		Portal:      req.brand,
+		Words:       req.words(),
 		Root:        req.root(),
 		Section:     section,
 		Viewer:      req.viewer,

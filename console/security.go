@@ -2,15 +2,18 @@ package console
 
 import "net/http"
 
-// contentSecurityPolicy allows same-origin resources only, and no inline scripts or styles.
-const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; " +
-	"base-uri 'none'; frame-ancestors 'none'"
+// contentSecurityPolicy takes the sources of images and the pages that may frame ours. Other resources must have our origin, and
+// no script or style may be inline.
+func contentSecurityPolicy(images, frameAncestors string) string {
+	return "default-src 'none'; script-src 'self'; style-src 'self'; img-src " + images + "; connect-src 'self'; form-action 'self'; " +
+		"base-uri 'none'; frame-ancestors " + frameAncestors
+}
 
 // withSecurityHeaders sets the security headers, replacing any that the host service has set.
-func withSecurityHeaders(next http.Handler) http.Handler {
+func withSecurityHeaders(policy string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
-		h.Set("Content-Security-Policy", contentSecurityPolicy)
+		h.Set("Content-Security-Policy", policy)
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")

@@ -75,22 +75,33 @@ func (s *site) createWebhook(req *request) error {
 		return err
 	}
 
-	fields := newFormData(req.r.PostForm)
+	fields := req.webhookFields()
 	tenant := fields.text("Tenant")
 	name := fields.text("Name")
 	creation := store.EndpointOperation{What: "create_webhook", Actor: op.Actor}
 	endpoints := sibling.With(req.clientOf(tenant), action.Options{PrepareEndpoint: req.once(creation, asOf, errAlreadyShown)}).WebhookEndpoints()
 
-	settings := notifyq.WebhookSettings{URL: fields.text("URL"), Events: splitTopics(fields.Get("Events"))}
+	settings := req.newSettings(fields)
+	if len(fields.Errors) > 0 {
+		return req.showWebhooks(fields)
+	}
+
 	_, secret, err := endpoints.Create(req.ctx(), name, settings, op)
 	if err != nil && !errors.Is(err, errAlreadyShown) {
-		if err := fields.recordWebhookError(err); err != nil {
+		if err := req.recordWebhookError(fields, err); err != nil {
 			return err
 		}
 		return req.showWebhooks(fields)
 	}
 
-	return req.showSecret(secretPage{Name: name, Secret: secret, Path: webhookPath(tenant, name, ""), Created: true})
+	path := webhook{Name: name, query: req.ownerQuery(tenant)}.Path("")
+	switch {
+	case settings.Secret == "":
+		return req.showSecret(secretPage{Name: name, Secret: secret, Path: path, Created: true})
+	case err != nil:
+		return req.unchanged(path, "You have already created this endpoint.")
+	}
+	return req.done(path, "Endpoint created. It signs with the secret that you entered.")
 }
 
 // secretPage is the template data for a new signing secret.
@@ -109,32 +120,6 @@ func (req *request) showSecret(page secretPage) error {
 	}
 
 	req.render(http.StatusOK, "webhooksecret", "Signing secret for "+page.Name, page)
-	return nil
-}
-
-// splitTopics never returns nil, which would leave a filter unchanged.
-func splitTopics(text string) []string {
-	return append([]string{}, strings.Fields(strings.ReplaceAll(text, ",", " "))...)
-}
-
-// recordWebhookError attaches a validation error to its field, and returns any other error.
-func (f formData) recordWebhookError(err error) error {
-	if errors.Is(err, notifyq.ErrEndpointExists) {
-		f.Errors["Name"] = "is already in use."
-		return nil
-	}
-
-	invalid, ok := errors.AsType[*notifyq.InvalidError](err)
-	if !ok {
-		return err
-	}
-
-	field, _, _ := strings.Cut(invalid.Field, "[")
-	if !slices.Contains([]string{"Tenant", "Name", "URL", "Events"}, field) {
-		return err
-	}
-
-	f.Errors[field] = invalid.Rule + "."
 	return nil
 }
 
@@ -185,19 +170,14 @@ func (w *webhookRequest) checked(check endpointCheck) notifyq.WebhookEndpoints {
 // finish returns to the endpoint's page, which shows the message.
 func (w *webhookRequest) finish(message string) error { return w.done(w.hook.Path(""), message) }
 
-func updateWebhook(w *webhookRequest) error {
-	fields := newFormData(w.r.PostForm)
+// watch leads to a delivery's page. It has no message, which would look like a success above a failed attempt.
+func (w *webhookRequest) watch(event uuid.UUID) error { return w.done(w.hook.DeliveryPath(event), "") }
 
-	var settings notifyq.WebhookSettings
-	if form.Changed(fields.Values, "Events") {
-		settings.Events = splitTopics(fields.Get("Events"))
-	}
-	if form.Changed(fields.Values, "URL") {
-		settings.URL = fields.text("URL")
-		if settings.URL == "" {
-			fields.Errors["URL"] = "is required."
-			return w.showWebhook(fields)
-		}
+func updateWebhook(w *webhookRequest) error {
+	fields := w.webhookFields()
+	settings := fields.changedSettings()
+	if len(fields.Errors) > 0 {
+		return w.showWebhook(fields)
 	}
 
 	endpoints := w.checked(func(_ context.Context, _ store.Querier, e *store.TenantEndpoint) error {
@@ -210,7 +190,7 @@ func updateWebhook(w *webhookRequest) error {
 
 	if errors.Is(err, errWebhookEdited) {
 		w.failure = errWebhookEdited
-	} else if err := fields.recordWebhookError(err); err != nil {
+	} else if err := w.recordWebhookError(fields, err); err != nil {
 		return err
 	}
 	return w.showWebhook(fields)
@@ -220,11 +200,11 @@ func updateWebhook(w *webhookRequest) error {
 func (f formData) checkEdit(changed notifyq.WebhookSettings, e *store.TenantEndpoint) error {
 	newURL := changed.URL != "" && changed.URL != e.URL
 	newEvents := changed.Events != nil && !slices.Equal(changed.Events, e.Events)
-	if !newURL && !newEvents {
+	if !newURL && !newEvents && changed.Headers == nil {
 		return noChange("Nothing was saved, because the form changes no setting.")
 	}
 
-	if newURL {
+	if newURL || len(changed.Headers) > 0 { // headers are secrets, which were meant for the URL that the form showed
 		f.recordOtherEdit("URL", e.URL)
 	}
 	if newEvents {
@@ -268,12 +248,12 @@ func enableWebhook(w *webhookRequest) error {
 	case err != nil:
 		return err
 	case resent == 0:
-		return w.finish("Endpoint enabled. No delivery was parked.")
+		return w.finish("Endpoint enabled.")
 	}
 
-	message := "Endpoint enabled. " + countDeliveries(resent, "parked ") + " will be resent."
+	message := "Endpoint enabled. " + countDeliveries(resent, w.words().Parked+" ") + " will be resent."
 	if more {
-		message += " More are still parked."
+		message += " More " + w.words().Parked + " deliveries remain."
 	}
 	return w.finish(message)
 }
@@ -302,9 +282,10 @@ func disableWebhook(w *webhookRequest) error {
 	return w.finish("Endpoint disabled.")
 }
 
-// sendingOnce returns the endpoints for an action that sends something, unless the viewer has done the same since the form was shown.
-func (w *webhookRequest) sendingOnce(what string, details audittext.Details, repeated noChange) notifyq.WebhookEndpoints {
-	once := w.once(store.EndpointOperation{What: what, Actor: w.op.Actor, Details: details}, w.asOf, repeated)
+// resendingOnce returns the endpoints for a replay, which fails if the viewer has done the same since the form was shown.
+func (w *webhookRequest) resendingOnce(details audittext.Details) notifyq.WebhookEndpoints {
+	const repeated = noChange("Nothing more was resent, because you have already resent that after loading the page.")
+	once := w.once(store.EndpointOperation{What: "replay_webhook", Actor: w.op.Actor, Details: details}, w.asOf, repeated)
 	return w.checked(func(ctx context.Context, tx store.Querier, e *store.TenantEndpoint) error {
 		if !e.DisabledAt.IsZero() {
 			return noChange("Nothing was sent, because the endpoint is disabled.")
@@ -314,11 +295,14 @@ func (w *webhookRequest) sendingOnce(what string, details audittext.Details, rep
 }
 
 func testWebhook(w *webhookRequest) error {
-	endpoints := w.sendingOnce("test_webhook", "", "Your test event was already queued. No second one was added.")
-	if _, err := endpoints.SendTest(w.ctx(), w.hook.ID, w.op); err != nil {
+	const repeated = noChange("Your test event was already queued. No second one was added.")
+	once := w.once(store.EndpointOperation{What: "test_webhook", Actor: w.op.Actor}, w.asOf, repeated)
+
+	event, err := w.checked(once).SendTest(w.ctx(), w.hook.ID, w.op)
+	if err != nil {
 		return err
 	}
-	return w.finish("Test event queued.")
+	return w.watch(event)
 }
 
 func rotateWebhookSecret(w *webhookRequest) error {
@@ -365,7 +349,7 @@ func keepSecret(e *store.TenantEndpoint, choice string) error {
 // replayWebhook resends the event that the URL names, or else all pending and parked deliveries.
 func replayWebhook(w *webhookRequest) error {
 	filter := notifyq.WebhookDeliveryFilter{State: notifyq.WebhookUnpublished}
-	none := noChange("Nothing was resent, because no delivery is parked or waiting.")
+	none := noChange("Nothing was resent, because there are no pending or " + w.words().Parked + " deliveries, other than tests.")
 	if query := w.r.URL.Query(); query.Has("event") {
 		id, err := uuid.Parse(query.Get("event"))
 		if err != nil {
@@ -384,8 +368,7 @@ func replayWebhook(w *webhookRequest) error {
 
 	w.auditID = uuid.Must(uuid.NewV7())
 
-	const repeated = "Nothing more was resent, because you have already resent that after loading the page."
-	first := w.sendingOnce("replay_webhook", audittext.OfReplay(filter.EventID, string(filter.State)), repeated)
+	first := w.resendingOnce(audittext.OfReplay(filter.EventID, string(filter.State)))
 	total, next, err := first.Replay(ctx, w.hook.ID, filter, w.op)
 	for err == nil && next != "" {
 		var resent int
@@ -401,6 +384,8 @@ func replayWebhook(w *webhookRequest) error {
 		return err
 	case total == 0:
 		return none
+	case filter.EventID != uuid.Nil && w.r.URL.Query().Has("watch"):
+		return w.watch(filter.EventID)
 	}
 	return w.finish(countDeliveries(total, "") + " will be resent.")
 }
@@ -413,9 +398,9 @@ func deleteWebhook(req *request) error {
 
 	switch {
 	case errors.Is(err, errNoWebhook):
-		return req.unchanged("webhooks", "The endpoint was already deleted.")
+		return req.unchanged(req.webhooksPath(), "The endpoint was already deleted.")
 	case err != nil:
 		return err
 	}
-	return req.done("webhooks", "Endpoint deleted.")
+	return req.done(req.webhooksPath(), "Endpoint deleted.")
 }

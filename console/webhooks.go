@@ -30,13 +30,25 @@ var errNoWebhook = &pageError{
 }
 
 // webhook adds template methods to a tenant's endpoint.
-type webhook struct{ notifyq.WebhookEndpoint }
+type webhook struct {
+	notifyq.WebhookEndpoint
+	query string // names the tenant
+}
+
+func (req *request) newWebhook(e notifyq.WebhookEndpoint) webhook {
+	return webhook{WebhookEndpoint: e, query: req.ownerQuery(e.Tenant)}
+}
 
 // Health returns the endpoint's state.
 func (w webhook) Health() endpoint { return endpoint{w.EndpointStatus} }
 
 // Path returns the URL of the endpoint's page or of one of its actions.
-func (w webhook) Path(action string) string { return webhookPath(w.Tenant, w.Name, action) }
+func (w webhook) Path(action string) string {
+	return "webhooks/" + url.PathEscape(w.Name) + action + "?" + w.query
+}
+
+// DeliveryPath returns the URL of the page of an event's delivery.
+func (w webhook) DeliveryPath(event uuid.UUID) string { return w.Path("/deliveries/" + event.String()) }
 
 // Host omits the URL's path and query, which may contain a token.
 func (w webhook) Host() string {
@@ -47,18 +59,38 @@ func (w webhook) Host() string {
 	return u.Host
 }
 
+// webhookPath returns the console's URL of an endpoint's page or action.
 func webhookPath(tenant, name, action string) string {
-	return "webhooks/" + url.PathEscape(name) + action + "?" + url.Values{"tenant": {tenant}}.Encode()
+	return webhook{Name: name, query: webhookQuery(tenant)}.Path(action)
+}
+
+func webhookQuery(tenant string) string { return url.Values{"tenant": {tenant}}.Encode() }
+
+// ownerQuery returns the query that names an endpoint's tenant.
+func (req *request) ownerQuery(tenant string) string {
+	if req.isPortal() {
+		return req.accountQuery()
+	}
+	return webhookQuery(tenant)
+}
+
+// webhooksPath returns the URL of the list of endpoints.
+func (req *request) webhooksPath() string {
+	if req.isPortal() {
+		return "webhooks?" + req.accountQuery()
+	}
+	return "webhooks"
 }
 
 // redirectToWebhook is like redirectUp but keeps the tenant.
 func redirectToWebhook(req *request) error {
-	return req.redirect(webhookPath(req.r.URL.Query().Get("tenant"), req.r.PathValue("name"), ""))
+	hook := webhook{Name: req.r.PathValue("name"), query: req.ownerQuery(req.r.URL.Query().Get("tenant"))}
+	return req.redirect(hook.Path(""))
 }
 
-// clientOf returns the client of a tenant or, if it is empty, of the viewer.
+// clientOf returns the client of a tenant or, if it is empty, of the viewer. A customer cannot choose.
 func (req *request) clientOf(tenant string) *notifyq.Client {
-	if tenant == "" {
+	if tenant == "" || req.isPortal() {
 		return req.client
 	}
 	return req.client.ForTenant(tenant)
@@ -78,6 +110,7 @@ func (b backend) failingWebhooks(ctx context.Context, limit int) ([]webhook, err
 	list := make([]webhook, len(rows))
 	for i := range rows {
 		row := &rows[i]
+		list[i].query = webhookQuery(row.Tenant)
 		list[i].Tenant = row.Tenant
 		list[i].WebhookSettings = row.WebhookSettings
 		list[i].EndpointStatus = notifyq.EndpointStatus{
@@ -107,6 +140,8 @@ func (req *request) entries() url.Values {
 type webhooksPage struct {
 	formData
 	AsOf      stamp
+	Path      string
+	Topics    topicPicker
 	Endpoints []webhook
 	Tenant    string
 	Next      string
@@ -121,7 +156,13 @@ func (req *request) showWebhooks(fields formData) error {
 	}
 
 	query := req.r.URL.Query()
-	page := webhooksPage{formData: fields, AsOf: asOf, Tenant: query.Get("tenant")}
+	page := webhooksPage{
+		formData: fields,
+		AsOf:     asOf,
+		Path:     req.webhooksPath(),
+		Topics:   req.newTopicPicker(fields),
+		Tenant:   query.Get("tenant"),
+	}
 	if query.Has("failing") && req.viewer.Tenant == nil {
 		page.Failing = true
 		page.Endpoints, err = req.failingWebhooks(req.ctx(), maxFailingListed)
@@ -137,7 +178,12 @@ func (req *request) showWebhooks(fields formData) error {
 		fields.Set("Tenant", page.Tenant)
 	}
 
-	req.render(fields.status(), "webhooks", "Tenant webhook endpoints", page)
+	title := "Tenant webhook endpoints"
+	if req.isPortal() {
+		title = "Webhooks"
+	}
+
+	req.render(fields.status(), "webhooks", title, page)
 	return nil
 }
 
@@ -154,7 +200,7 @@ func (p *webhooksPage) list(req *request, cursor string) error {
 
 	p.Next = next
 	for i := range found {
-		p.Endpoints = append(p.Endpoints, webhook{found[i]})
+		p.Endpoints = append(p.Endpoints, req.newWebhook(found[i]))
 	}
 	return nil
 }
@@ -166,7 +212,7 @@ func (req *request) webhook() (webhook, error) {
 	if err != nil {
 		return webhook{}, replaceNotFound(err, errNoWebhook)
 	}
-	return webhook{found}, nil
+	return req.newWebhook(found), nil
 }
 
 // webhookPage is the template data for a tenant's endpoint.
@@ -174,12 +220,13 @@ type webhookPage struct {
 	formData
 	AsOf          stamp
 	Endpoint      webhook
+	ListPath      string
+	Topics        topicPicker
 	PreviousUntil time.Time // zero unless the previous secret still signs
 	SecretVersion string
 	Deliveries    []notifyq.WebhookDelivery
 	State         string
 	Next          string
-	NoJob         uuid.UUID
 }
 
 func serveWebhook(req *request) error { return req.showWebhook(newFormData(req.entries())) }
@@ -196,7 +243,7 @@ func (req *request) showWebhook(fields formData) error {
 	}
 
 	query := req.r.URL.Query()
-	filter := notifyq.WebhookDeliveryFilter{State: notifyq.WebhookState(query.Get("state")), Cursor: query.Get("cursor")}
+	filter := notifyq.WebhookDeliveryFilter{State: req.words().state(query.Get("state")), Cursor: query.Get("cursor")}
 	deliveries, next, err := req.clientOf(hook.Tenant).WebhookEndpoints().Deliveries(req.ctx(), hook.ID, filter)
 	if err != nil {
 		return replaceNotFound(err, errNoWebhook)
@@ -217,6 +264,8 @@ func (req *request) showWebhook(fields formData) error {
 		formData:      fields,
 		AsOf:          asOf,
 		Endpoint:      hook,
+		ListPath:      req.webhooksPath(),
+		Topics:        req.newTopicPicker(fields),
 		SecretVersion: secretVersion(stored),
 		Deliveries:    deliveries,
 		State:         query.Get("state"),
@@ -226,7 +275,12 @@ func (req *request) showWebhook(fields formData) error {
 		page.PreviousUntil = stored.PreviousUntil
 	}
 
-	req.render(fields.status(), "webhook", "Webhook endpoint "+hook.Name, page)
+	title := "Webhook endpoint " + hook.Name
+	if req.isPortal() {
+		title = hook.Name
+	}
+
+	req.render(fields.status(), "webhook", title, page)
 	return nil
 }
 

@@ -98,9 +98,9 @@ func (b *browser) signingSecrets() []string {
 
 	keys, err := keyring.Parse(webhooktest.Config().EncryptionKeys)
 	require.NoError(b.t, err)
-	secrets, err := endpointsecret.Open(keys, &e)
+	credentials, err := endpointsecret.Open(keys, &e)
 	require.NoError(b.t, err)
-	return secrets
+	return credentials.Secrets
 }
 
 func (b *browser) countRows(from string) (n int) {
@@ -180,7 +180,7 @@ func TestEndpointFormSavesOnlyItsOwnChanges(t *testing.T) {
 
 	edit("URL", "https://example.test/b")
 	edit("Events", "notification.sent")
-	require.Equal(t, notifyq.WebhookSettings{URL: "https://example.test/b", Events: []string{"notification.sent"}}, b.crm().WebhookSettings)
+	require.Equal(t, notifyq.WebhookSettings{URL: "https://example.test/b", Events: []string{"notification.sent"}, Body: "envelope"}, b.crm().WebhookSettings)
 	requireNoSuccess(t, edit(), "Nothing was saved")
 	requireNoSuccess(t, edit("URL", "https://example.test/b"), "Nothing was saved")
 
@@ -190,7 +190,7 @@ func TestEndpointFormSavesOnlyItsOwnChanges(t *testing.T) {
 	require.Contains(t, page, `value="moved"`)
 
 	b.formWithButton(page, "Save").submit()
-	require.Equal(t, notifyq.WebhookSettings{URL: "https://example.test/c", Events: []string{"notification.sent"}}, b.crm().WebhookSettings)
+	require.Equal(t, notifyq.WebhookSettings{URL: "https://example.test/c", Events: []string{"notification.sent"}, Body: "envelope"}, b.crm().WebhookSettings)
 	require.Equal(t, 3, b.countRows("operations where what = 'update_webhook'"))
 }
 
@@ -206,12 +206,13 @@ func TestRepeatedEndpointActionChangesNothing(t *testing.T) {
 	requireNoSuccess(t, test.submit(), "already")
 	require.Equal(t, 1, b.countRows("webhook_deliveries"))
 
+	resend := b.formWithButton(b.get(crmPage), "Resend")
 	disable := b.formWithButton(b.get(crmPage), "Disable")
 	disable.submit("reason", "why")
 	requireNoSuccess(t, disable.submit(), "already disabled")
-	requireNoSuccess(t, test.submit(), "is disabled")
+	requireNoSuccess(t, resend.submit("reason", "why"), "is disabled")
 
-	b.exec(`update @webhook_deliveries set parked_at = now(), parked_reason = 'disabled'`)
+	b.exec(`update @webhook_deliveries set topic = 'invoice.paid', parked_at = now(), parked_reason = 'disabled'`)
 	enable := b.formWithButton(b.get(crmPage), "Enable")
 	require.Contains(t, enable.submit("reason", "why"), "1 parked delivery will be resent")
 	requireNoSuccess(t, enable.submit(), "already enabled")

@@ -45,7 +45,7 @@ func TestParkedWebhookDeliveryIsMaskedAndReplayed(t *testing.T) {
 	b.post("webhooks", url.Values{"Name": {"crm"}, "URL": {"https://example.test/a"}})
 	b.post("webhooks/crm/test", nil)
 	_, err := b.db.Pool.Exec(t.Context(), "update "+b.db.Schema+`.webhook_deliveries
-		set parked_at = now(), parked_reason = 'exhausted', failure_count = 1, last_error = '422 unknown contact ann@example.com'`)
+		set topic = 'invoice.paid', parked_at = now(), parked_reason = 'exhausted', failure_count = 1, last_error = '422 unknown contact ann@example.com'`)
 	require.NoError(t, err)
 	require.Contains(t, b.get("webhooks/crm"), "422 unknown contact •••")
 	_, page := b.post("webhooks/crm/replay", nil)
@@ -92,7 +92,7 @@ func TestApplicationsWebhookIsListedAndResent(t *testing.T) {
 	require.NoError(t, err)
 
 	page = b.get("webhooks/crm")
-	require.Contains(t, page, "invoice.paid <small>"+id)
+	require.Contains(t, page, "invoice.paid</a> <small>"+id)
 	require.NotContains(t, page, "canary")
 
 	_, page = b.post("webhooks/crm/replay?event="+id, nil)

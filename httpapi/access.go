@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/errormap"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/route"
+	"github.com/notifyq/notifyq/internal/sibling"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
@@ -67,6 +69,11 @@ func (a *apiHandler) authorize(call *route.Call, r *http.Request, rt *route.Rout
 	if namedTenant != "" {
 		// A tenant's caller that names another tenant gets a client that refuses every call.
 		call.Client = call.Client.ForTenant(namedTenant)
+	}
+
+	if identity.isCustomer(rt) {
+		call.IsCustomer = true
+		call.Client = sibling.ForCustomer(call.Client, cmp.Or(r.URL.Query().Get("tenant"), identity.Tenant))
 	}
 
 	return nil
@@ -134,6 +141,7 @@ const (
 	ScopeReveal   Scope = "reveal"   // read payloads, with an audit log entry
 	ScopeOperate  Scope = "operate"  // change jobs, erase recipients, pause and resume channels, manage webhook endpoints
 	ScopeUsers    Scope = "users"    // read and change users, their preferences and inboxes; see package users/api
+	ScopeWebhooks Scope = "webhooks" // manage a tenant's webhook endpoints and read their deliveries, without access to its jobs
 	ScopeTenants  Scope = "tenants"  // manage tenants' keys and senders, purge tenants, schedule for any tenant; requires AllTenants
 )
 
@@ -161,6 +169,11 @@ func (id *Identity) allows(scope Scope) bool {
 	return slices.Contains(id.Scopes, scope) || (scope == ScopeReveal && slices.Contains(id.Scopes, ScopeOperate))
 }
 
+// isCustomer reports whether ScopeWebhooks replaces the route's scope, which the caller lacks.
+func (id *Identity) isCustomer(rt *route.Route) bool {
+	return rt.ForCustomers && id.allows(ScopeWebhooks) && !id.allows(Scope(rt.Scope))
+}
+
 // checkScopes reports the first scope that the route requires and the caller lacks.
 func (id *Identity) checkScopes(rt *route.Route, namedTenant string) error {
 	scope := Scope(rt.Scope)
@@ -170,7 +183,10 @@ func (id *Identity) checkScopes(rt *route.Route, namedTenant string) error {
 	if actsAsTenant && (scope == ScopeSchedule || id.allows(scope)) {
 		scope = ScopeTenants
 	}
-	if !id.allows(scope) {
+	if !id.allows(scope) && !id.isCustomer(rt) {
+		if rt.ForCustomers {
+			return missingScope(scope + " or " + ScopeWebhooks)
+		}
 		return missingScope(scope)
 	}
 

@@ -85,7 +85,7 @@ func (a *apiHandler) backendRoutes() []route.Route {
 
 type createKeyBody struct {
 	Name            string        `json:"name" minLength:"1" maxLength:"64" doc:"Unique across tenants: lowercase letters, digits and ._- characters"`
-	Scopes          []string      `json:"scopes" decode:"strings" minItems:"1" nullable:"false" enum:"schedule,read,reveal,operate,users"`
+	Scopes          []string      `json:"scopes" decode:"strings" minItems:"1" nullable:"false" enum:"schedule,read,reveal,operate,users,webhooks"`
 	LifetimeSeconds route.Seconds `json:"lifetimeSeconds,omitempty" minimum:"0" maximum:"315360000" doc:"At least 60. If it is 0 or omitted, the key is valid until it is revoked"`
 	Reason          string        `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
 }

@@ -122,12 +122,12 @@ func TestBackendManagesATenantsKeys(t *testing.T) {
 	require.NotContains(t, s.logs.String(), first.object(t)["secret"])
 }
 
-func TestTenantsKeyKeepsTheUsersScopeWhenRotated(t *testing.T) {
+func TestTenantsKeyKeepsItsScopesWhenRotated(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	s := serveBackend(t, backendKeys)
-	s.backend(t, http.StatusCreated, "POST", "/tenants/acme/keys", `{"name":"people","scopes":["users","schedule"]}`)
-	require.Equal(t, []any{"schedule", "users"}, s.backend(t, http.StatusOK, "POST", "/tenants/acme/keys/people/rotate", "").object(t)["scopes"])
+	s.backend(t, http.StatusCreated, "POST", "/tenants/acme/keys", `{"name":"people","scopes":["webhooks","users","schedule"]}`)
+	require.Equal(t, []any{"schedule", "users", "webhooks"}, s.backend(t, http.StatusOK, "POST", "/tenants/acme/keys/people/rotate", "").object(t)["scopes"])
 }
 
 func TestBackendManagesATenantsSenders(t *testing.T) {

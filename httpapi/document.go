@@ -98,6 +98,9 @@ func (timeSchema) Schema(huma.Registry) *huma.Schema {
 func (a *apiHandler) documentRoute(rt *route.Route) *huma.Operation {
 	op := rt.Op
 	scopes := string(rt.Scope)
+	if rt.ForCustomers {
+		scopes += " or " + string(ScopeWebhooks)
+	}
 	for _, additional := range rt.Also {
 		scopes += " and " + string(additional)
 	}
@@ -315,7 +318,7 @@ func (a *apiHandler) pathParameters(path string) []*huma.Param {
 
 		name := strings.Trim(segment, "{}")
 		schema := &huma.Schema{Type: huma.TypeString}
-		if name == "id" {
+		if name == "id" || name == "eventId" {
 			schema.Format = "uuid"
 		}
 		params = append(params, &huma.Param{Name: name, In: "path", Required: true, Schema: schema})
@@ -449,15 +452,17 @@ func (a *apiHandler) documentWebhooks() {
 	suppression := a.schemaOf(reflect.TypeFor[api.SuppressionWebhook]())
 	request := a.schemaOf(reflect.TypeFor[api.RequestWebhook]())
 	restore := a.schemaOf(reflect.TypeFor[api.RestoreWebhook]())
+	endpoint := a.schemaOf(reflect.TypeFor[api.EndpointWebhook]())
 	test := a.schemaOf(reflect.TypeFor[api.TestWebhook]())
 	application := a.schemaOf(reflect.TypeFor[api.ApplicationWebhook]())
 
 	const (
-		aboutRestore = "Sent only to the operator's webhook, and only with RESTORE_EVENTS. Store the body for POST /replay."
-		aboutTest    = "Sent only to the tenant's endpoint that is being tested."
+		aboutRestore  = "Sent only to the operator's webhook, and only with RESTORE_EVENTS. Store the body for POST /replay."
+		aboutEndpoint = "Sent only to the operator's webhook. Use it to tell the tenant by another channel."
+		aboutTest     = "Sent only to the tenant's endpoint that is being tested."
 
 		aboutApplication = "Stands for each of the application's own topics, such as invoice.paid. Sent only to the tenant's endpoints " +
-			"that subscribe to the topic. Delivery is at least once and unordered."
+			"that subscribe to the topic. Delivery is at least once and unordered. An endpoint whose body is data gets only that member's value."
 	)
 
 	webhooks := map[string]*huma.PathItem{}
@@ -485,6 +490,7 @@ func (a *apiHandler) documentWebhooks() {
 	add(notifyqtype.TopicTimingChanged, "A stored user's frequency or quiet hours changed", aboutRestore, restore)
 	add(notifyqtype.TopicContactChanged, "A stored user's device or address was added or removed", aboutRestore, restore)
 
+	add(notifyq.TopicEndpointDisabled, "A relay disabled a tenant's endpoint", aboutEndpoint, endpoint)
 	add(notifyq.TopicWebhookTest, "A tenant tested its endpoint", aboutTest, test)
 	add("application_event", "The application sent an event to a tenant", aboutApplication, application)
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"maps"
+	"net/http"
 	"os"
 	"os/exec"
 	"regexp"
@@ -24,6 +25,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/test/webhooktest"
 	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/notifyqtype"
 	"github.com/notifyq/notifyq/users"
 )
@@ -34,7 +36,14 @@ type inbox struct {
 	bodies map[string][]string
 }
 
-func (in *inbox) Publisher(string, []string) (notifyq.Publisher, error) { return in, nil }
+func (in *inbox) answer(r notifyq.WebhookRequest) (notifyq.WebhookResponse, error) {
+	if r.Topic == "invoice.voided" {
+		return notifyq.WebhookResponse{Status: http.StatusGone}, nil
+	}
+
+	_, err := in.Start(context.Background(), notifyq.Event{Topic: r.Topic, Body: r.Body})
+	return notifyq.WebhookResponse{Status: http.StatusOK}, err
+}
 
 func (in *inbox) Start(_ context.Context, e notifyq.Event) (notifyq.Pending, error) {
 	in.mu.Lock()
@@ -62,8 +71,8 @@ func (in *inbox) await(t *testing.T, topics ...string) map[string][]string {
 // causeEveryEvent makes a worker publish each topic for the tenant acme.
 func (s *server) causeEveryEvent(t *testing.T, operator, tenant *inbox) {
 	ctx, hooks := t.Context(), webhooktest.Config()
-	hooks.Sender = tenant
-	hooks.Topics = []string{"invoice.paid", "@notifyq"}
+	hooks.Sender = &notifyqtest.WebhookSender{Answer: tenant.answer}
+	hooks.Topics = []string{"invoice.paid", "invoice.voided", "@notifyq"}
 	quiet := slog.New(slog.DiscardHandler)
 	client, err := notifyq.NewClient(s.db.Pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: s.db.Schema, TenantWebhooks: hooks, ReportEvents: true, RestoreEvents: true, Logger: quiet}))
 	require.NoError(t, err)
@@ -83,6 +92,14 @@ func (s *server) causeEveryEvent(t *testing.T, operator, tenant *inbox) {
 	tenant.await(t, notifyq.TopicWebhookTest)
 	require.NoError(t, pgx.BeginFunc(ctx, s.db.Pool, func(tx pgx.Tx) error {
 		_, _, err := endpoints.SendTx(ctx, tx, notifyq.WebhookEvent{Topic: "invoice.paid", Data: []byte(`{"id":17}`)})
+		return err
+	}))
+
+	closed := client.ForTenant("closed").WebhookEndpoints()
+	_, _, err = closed.Create(ctx, "crm", notifyq.WebhookSettings{URL: "https://example.test", Events: []string{"invoice.*"}}, notifyq.Operation{})
+	require.NoError(t, err)
+	require.NoError(t, pgx.BeginFunc(ctx, s.db.Pool, func(tx pgx.Tx) error {
+		_, _, err := closed.SendTx(ctx, tx, notifyq.WebhookEvent{Topic: "invoice.voided", Data: []byte(`{}`)})
 		return err
 	}))
 
@@ -148,6 +165,7 @@ func TestSystemWebhookBodiesMatchTheDocument(t *testing.T) {
 	private := []string{
 		notifyqtype.TopicSuppressionChanged, notifyqtype.TopicPreferenceChanged, notifyqtype.TopicRecipientErased, notifyqtype.TopicTenantPurged,
 		notifyqtype.TopicNoticeWithdrawn, notifyqtype.TopicContactChanged, notifyqtype.TopicTimingChanged, journal.WithdrawnForUser,
+		notifyq.TopicEndpointDisabled,
 	}
 	topics = slices.DeleteFunc(topics, func(topic string) bool { return slices.Contains(private, topic) })
 	topics = append(topics, "invoice.paid")

@@ -29,18 +29,20 @@ type response struct {
 }
 
 // pathID parses the {id} of a job or a redrive.
-func pathID(call *route.Call) (uuid.UUID, error) {
+func pathID(call *route.Call) (uuid.UUID, error) { return pathUUID(call, "id") }
+
+func pathUUID(call *route.Call, name string) (uuid.UUID, error) {
 	const rule = "must be a UUID"
 
 	// uuid.Parse also accepts braces, urn:uuid: and no hyphens.
-	text := call.Request.PathValue("id")
+	text := call.Request.PathValue(name)
 	if len(text) != len(uuid.Nil.String()) {
-		return uuid.Nil, invalidRequest("id", rule)
+		return uuid.Nil, invalidRequest(name, rule)
 	}
 
 	id, err := uuid.Parse(text)
 	if err != nil {
-		return uuid.Nil, invalidRequest("id", rule)
+		return uuid.Nil, invalidRequest(name, rule)
 	}
 	return id, nil
 }

@@ -140,6 +140,7 @@ GET    /webhook-endpoints/{name}               -       401    401     403      4
 PATCH  /webhook-endpoints/{name}               -       401    401     403      403  404     404  404   404   404
 DELETE /webhook-endpoints/{name}               -       401    401     403      403  404     404  404   404   404
 GET    /webhook-endpoints/{name}/deliveries    -       401    401     403      403  404     404  404   404   404
+GET    /webhook-endpoints/{name}/deliveries/{eventId} - 401   401     403      403  404     404  404   404   404
 POST   /webhook-endpoints/{name}/disable       -       401    401     403      403  404     404  404   404   404
 POST   /webhook-endpoints/{name}/rotate-secret -       401    401     403      403  404     404  404   404   404
 POST   /webhook-endpoints/{name}/test          -       401    401     403      403  404     404  404   404   404
@@ -220,7 +221,7 @@ func (c *cell) prepare(t *testing.T, s *server, i int) {
 			s.do(t, http.MethodPost, "/redrives/"+id+"/pause", "", bearer(by)...) // so that it does not finish before the request
 		}
 	}
-	c.names = strings.NewReplacer("{id}", id, "{key}", key, "{recipient}", recipient, "{channel}", "EMAIL", "{name}", "x", "{category}", "news", "{group}", "news", "{tenant}", "other")
+	c.names = strings.NewReplacer("{id}", id, "{eventId}", id, "{key}", key, "{recipient}", recipient, "{channel}", "EMAIL", "{name}", "x", "{category}", "news", "{group}", "news", "{tenant}", "other")
 }
 
 const nobodysID = "01890000-0000-7000-8000-000000000001"
@@ -342,6 +343,9 @@ func TestAccessTableCoversEveryRoute(t *testing.T) {
 	for _, pattern := range patterns {
 		if strings.Contains(pattern, " /console") {
 			continue // the console uses cookies: see access_test.go
+		}
+		if strings.Contains(pattern, "portal") {
+			continue // see package portallink, and portal_test.go in cmd/internal/app
 		}
 		if strings.Contains(pattern, " /unsubscribe/") {
 			continue // the token is the credential: see package unsubscribe

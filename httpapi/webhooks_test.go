@@ -1,8 +1,11 @@
 package httpapi_test
 
 import (
+	"log/slog"
 	"net/http"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -11,6 +14,8 @@ import (
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/internal/test/webhooktest"
+	"github.com/notifyq/notifyq/notifyqtest"
 )
 
 const (
@@ -34,17 +39,7 @@ func TestWebhookEndpointIsVisibleOnlyToItsTenant(t *testing.T) {
 	require.Equal(t, created, s.get(t, hooksPath+"/crm?tenant=acme", system...).object(t))
 	require.Empty(t, s.get(t, hooksPath, system...).object(t)["items"])
 	require.Empty(t, s.get(t, hooksPath+"?allTenants=true", other...).object(t)["items"])
-	for _, r := range [][3]string{
-		{"GET"},
-		{"PATCH", "", `{"events":[]}`},
-		{"POST", "/test"},
-		{"GET", "/deliveries"},
-		{"POST", "/replay", `{"state":"PENDING"}`},
-		{"POST", "/disable"},
-		{"POST", "/enable"},
-		{"POST", "/rotate-secret"},
-		{"DELETE"},
-	} {
+	for _, r := range hookRequests {
 		path := hooksPath + "/" + created["id"].(string) + r[1]
 		s.do(t, r[0], path, r[2], other...).requireProblem(t, http.StatusNotFound, "not_found")
 		s.do(t, r[0], path+"?tenant=acme", r[2], other...).requireFault(t, "tenant")
@@ -66,7 +61,15 @@ func TestInvalidWebhookRequestNamesItsField(t *testing.T) {
 		{"name", "", `{"name":"a/b","url":"https://example.test"}`},
 		{"url", "", `{"name":"a"}`},
 		{"url", "", `{"name":"a","url":"` + s.url + `"}`},
-		{"url", "", `{"name":"a","url":"https://u:p@example.test"}`},
+		{"url", "", `{"name":"a","url":"https://u:p@example.test","headers":{"Authorization":"x"}}`},
+		{"secret", "", `{"name":"a","url":"https://example.test","secret":""}`},
+		{"secret", "", `{"name":"a","url":"https://example.test","secret":"private "}`},
+		{"headers", "", `{"name":"a","url":"https://example.test","headers":["private"]}`},
+		{"headers", "", `{"name":"a","url":"https://example.test","headers":{"private":null}}`},
+		{"headers", "", `{"name":"a","url":"https://example.test","headers":{"Bearer private":"x"}}`},
+		{"headers", "", `{"name":"a","url":"https://example.test","headers":{"X-Key":"private\n"}}`},
+		{"headers", "", `{"name":"a","url":"https://example.test","headers":{"Content-Type":"private"}}`},
+		{"body", "", `{"name":"a","url":"https://example.test","body":"xml"}`},
 		{"url", "", `{"name":"a","url":"https://example.test/a "}`},
 		{"events", "", `{"events":"notification.sent"}`},
 		{"events[0]", "", `{"name":"a","url":"https://example.test","events":["SENT"]}`},
@@ -78,8 +81,100 @@ func TestInvalidWebhookRequestNamesItsField(t *testing.T) {
 		{"eventId", "/crm/replay", `{"eventId":"1"}`},
 		{"cursor", "/crm/replay", `{"state":"parked","cursor":"x"}`},
 	} {
-		s.post(t, hooksPath+c[1], c[2]).requireFault(t, c[0])
+		response := s.post(t, hooksPath+c[1], c[2])
+		response.requireFault(t, c[0])
+		require.NotContains(t, response.body, "private")
 	}
+}
+
+func TestImportOfAnEndpointCanBeRepeatedAndEchoesNoSecret(t *testing.T) {
+	t.Parallel()
+	s := serveCustomers(t, dbtest.New(t), "invoice.paid")
+	customer := bearer(customerKey)
+	const imported = `{"name":"My CRM","url":"https://ann:private@example.test/a?shop=Köln","events":["@application"],
+		"secret":"private secret","headers":{"X-Key":"private value"},"body":"data"}`
+
+	created := s.post(t, hooksPath, imported, customer...)
+	require.Equal(t, http.StatusCreated, created.status, created.body)
+	require.NotContains(t, created.body, "private")
+	require.Equal(t, []any{"Authorization", "X-Key"}, created.object(t)["headerNames"])
+	require.Equal(t, "data", created.object(t)["body"])
+
+	repeated := s.post(t, hooksPath, imported, customer...)
+	require.Equal(t, http.StatusOK, repeated.status)
+	require.Equal(t, created.body, repeated.body)
+
+	for _, change := range [][2]string{
+		{"private secret", "other"},
+		{`"private secret"`, "null"},
+		{"private value", "other"},
+		{"ann:", "ben:"},
+		{"/a?", "/b?"},
+		{"@application", "invoice.paid"},
+		{"data", "envelope"},
+	} {
+		different := strings.Replace(imported, change[0], change[1], 1)
+		s.post(t, hooksPath, different, customer...).requireProblem(t, http.StatusConflict, "name_taken")
+	}
+
+	const path = "/My%20CRM"
+	require.Equal(t, created.object(t), s.hook(t, customerKey, "PATCH "+path, created.body), "a response is a valid body")
+	s.do(t, "PATCH", hooksPath+path, `{"body":"envelope"}`, customer...).requireFault(t, "body")
+	s.do(t, "PATCH", hooksPath+path, `{"url":"https://example.test/b"}`, customer...).requireFault(t, "headers")
+	require.Equal(t, []any{}, s.hook(t, customerKey, "PATCH "+path, `{"headers":{}}`)["headerNames"])
+	require.NotContains(t, s.logs.String(), "private")
+}
+
+func TestDeliveryNeedsTheScopeRevealOrWebhooks(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	s := serveCustomers(t, dbtest.New(t), "invoice.paid")
+	s.hook(t, customerKey, "POST", `{"name":"crm","url":"https://example.test","events":["@application"],"body":"data"}`)
+	_, err := s.db.Pool.Exec(t.Context(), "select "+s.db.Schema+`.send_webhook('acme', 'invoice.paid', '{"total": 1.50}'::text, $1)`, nobodysID)
+	require.NoError(t, err)
+
+	const path = "/crm/deliveries/" + nobodysID
+	for _, key := range []string{customerKey, revealKey, acmeAll} {
+		delivery := s.hook(t, key, "GET "+path, "")
+		require.Equal(t, `{"total": 1.50}`, delivery["requestBody"])
+		require.Equal(t, []any{}, delivery["attempts"])
+	}
+
+	s.get(t, hooksPath+path, bearer(acmeRead)...).requireProblem(t, http.StatusForbidden, "missing_scope")
+	s.get(t, hooksPath+"/crm/deliveries/7", bearer(customerKey)...).requireFault(t, "eventId")
+
+	s.relayWebhooks(t, notifyq.WebhookResponse{Status: http.StatusUnprocessableEntity, Body: []byte("total is too low")})
+	var list testResponse
+	require.Eventually(t, func() bool {
+		list = s.get(t, hooksPath+"/crm/deliveries", bearer(customerKey)...)
+		return strings.Contains(list.body, `"lastStatus":422`)
+	}, time.Minute, 10*time.Millisecond)
+	require.NotContains(t, list.body, "total")
+
+	attempt := s.hook(t, customerKey, "GET "+path, "")["attempts"].([]any)[0].(map[string]any)
+	require.EqualValues(t, http.StatusUnprocessableEntity, attempt["status"])
+	require.Equal(t, "total is too low", attempt["response"])
+}
+
+// relayWebhooks starts a worker whose requests to tenants' endpoints all get the response.
+func (s *server) relayWebhooks(t *testing.T, response notifyq.WebhookResponse) {
+	t.Helper()
+	webhooks := webhooktest.Config()
+	webhooks.Sender = &notifyqtest.WebhookSender{
+		Answer: func(notifyq.WebhookRequest) (notifyq.WebhookResponse, error) { return response, nil },
+	}
+
+	worker, err := notifyq.NewWorker(s.db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
+		Schema:         s.db.Schema,
+		TenantWebhooks: webhooks,
+		Providers:      map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: byName{}}},
+		Logger:         slog.New(slog.DiscardHandler),
+	}))
+	require.NoError(t, err)
+
+	ended := make(chan error, 1)
+	go func() { ended <- worker.Run(t.Context()) }()
+	t.Cleanup(func() { require.NoError(t, <-ended) })
 }
 
 func TestCreatingAWebhookEndpointNeedsEncryptionKeys(t *testing.T) {

@@ -73,7 +73,7 @@ var allObjects = sync.OnceValues(func() ([]object, error) {
 	for _, migration := range migrations {
 		for _, o := range parseObjects(migration.UpSQL) {
 			// A redefined object keeps the traits that all its definitions share.
-			i := slices.IndexFunc(objects, func(first object) bool { return first.kind == o.kind && first.name == o.name })
+			i := slices.IndexFunc(objects, func(first object) bool { return first.kind == o.kind && first.signature() == o.signature() })
 			if i >= 0 {
 				objects[i].traits = slices.DeleteFunc(objects[i].traits, func(trait string) bool { return !slices.Contains(o.traits, trait) })
 				continue

@@ -547,6 +547,7 @@ CREATE TABLE outbox_events (
     headers         jsonb,
     order_key       uuid,
     seq             bigint,
+    throttle_count  smallint,
 
     CONSTRAINT outbox_events_pkey PRIMARY KEY (id),
     CONSTRAINT outbox_events_claim CHECK ((claim_token IS NULL) = (locked_by IS NULL)),
@@ -773,7 +774,7 @@ CREATE TABLE tenant_backlogs (
     CONSTRAINT tenant_backlogs_pkey PRIMARY KEY (tenant, id)
 );
 
--- Tenants' webhook endpoints and their encrypted secrets.
+-- Tenants' webhook endpoints and their encrypted secrets and headers.
 CREATE TABLE tenant_endpoints (
     created_at      timestamptz NOT NULL DEFAULT statement_timestamp(),
     failures        bigint NOT NULL DEFAULT 0,
@@ -790,12 +791,18 @@ CREATE TABLE tenant_endpoints (
     secret          bytea NOT NULL,
     previous_secret bytea,
     reason          text,
+    body_format     text NOT NULL DEFAULT 'envelope'::text,
+    header_names    text[],
+    headers         bytea,
+    paced_by        uuid,
+    paced_until     timestamptz,
 
     CONSTRAINT tenant_endpoints_pkey PRIMARY KEY (id),
     CONSTRAINT tenant_endpoints_name UNIQUE (tenant, name),
     CONSTRAINT tenant_endpoints_disabled CHECK ((disabled_at IS NULL) = (reason IS NULL)),
     CONSTRAINT tenant_endpoints_failing CHECK ((failures > 0) = (failing_since IS NOT NULL))
 );
+CREATE INDEX tenant_endpoints_given_up ON tenant_endpoints (disabled_at) WHERE reason <> 'manual'::text;
 
 -- One row for each tenant that has or had limits, or has moved.
 CREATE TABLE tenant_limits (
@@ -1024,6 +1031,8 @@ CREATE TABLE webhook_deliveries (
     body            bytea,
     address_hash    bigint,
     user_id         text COLLATE "C",
+    attempts        text[],
+    throttle_count  smallint,
 
     CONSTRAINT webhook_deliveries_pkey PRIMARY KEY (id),
     CONSTRAINT webhook_deliveries_kind CHECK ((status IS NULL) = (body IS NOT NULL) AND status >= 2 AND status <= 4),
@@ -1037,6 +1046,8 @@ CREATE INDEX webhook_deliveries_ended ON webhook_deliveries (COALESCE(published_
 CREATE INDEX webhook_deliveries_endpoint_due ON webhook_deliveries (endpoint_id, next_attempt_at, id) WHERE COALESCE(published_at, parked_at) IS NULL;
 CREATE INDEX webhook_deliveries_log ON webhook_deliveries (endpoint_id, num_nonnulls(published_at, parked_at, parked_at), created_at, event_id);
 CREATE INDEX webhook_deliveries_recipient ON webhook_deliveries (recipient_key) WHERE recipient_key IS NOT NULL;
+CREATE INDEX webhook_deliveries_skipped ON webhook_deliveries (endpoint_id, created_at) WHERE (last_error = ANY (ARRAY['not_sent: no encryption key of the worker decrypts the signing secret'::text, 'not_sent: the sending application could not prepare the request, and will try again'::text])) AND num_nonnulls(published_at, parked_at) = 0;
+CREATE INDEX webhook_deliveries_tests ON webhook_deliveries (endpoint_id) WHERE topic = 'webhook.test'::text AND num_nonnulls(published_at, parked_at) = 0;
 CREATE INDEX webhook_deliveries_unreadable ON webhook_deliveries (endpoint_id, created_at) WHERE last_error = 'not_sent: no encryption key of the worker decrypts the signing secret'::text AND num_nonnulls(published_at, parked_at) = 0;
 CREATE INDEX webhook_deliveries_user ON webhook_deliveries (user_id) WHERE user_id IS NOT NULL;
 
@@ -1051,6 +1062,8 @@ CREATE TABLE webhook_endpoints (
     enabled_at    timestamptz,
     missed_since  timestamptz,
     met_at        timestamptz NOT NULL DEFAULT statement_timestamp(),
+    paced_by      uuid,
+    paced_until   timestamptz,
 
     CONSTRAINT webhook_endpoints_pkey PRIMARY KEY (name, target),
     CONSTRAINT webhook_endpoints_disabled CHECK ((disabled_at IS NULL) = (reason IS NULL)),

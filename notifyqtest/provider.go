@@ -10,8 +10,8 @@
 //
 // NewSchema gives a test its own migrated schema, and Advance moves its time forward.
 //
-// Publisher records events in the same way. TestProvider and TestPublisher are conformance suites for custom
-// implementations of notifyq.Provider and notifyq.Publisher.
+// Publisher records events in the same way, and WebhookSender the requests to tenants' endpoints. TestProvider and TestPublisher
+// are conformance suites for custom implementations of notifyq.Provider and notifyq.Publisher.
 package notifyqtest
 
 import (

@@ -48,8 +48,9 @@ const (
 //
 // With package users, RunDue also applies the notices of the SQL function notify_json. One whose template is missing stays due for 5 s.
 //
-// With cfg.TenantWebhooks, RunDue also sends the due deliveries to tenants' endpoints. After ten failures in one call, it stops
-// waiting for the endpoints at which one has failed.
+// With cfg.TenantWebhooks, RunDue also sends the due deliveries to tenants' endpoints; see [WebhookSender]. Their retries skip the
+// backoff too, so each is published or parked, unless a Retry-After postpones it or the hook Headers fails. RunDue does not wait for
+// the lowered rate of a receiver that answers 429.
 //
 // RunDue overrides Concurrency, BatchSize, PollInterval and RecoveryInterval, and discards logs if Logger is nil.
 func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) error {
@@ -120,9 +121,10 @@ func sequentialConfig(cfg notifyq.WorkerConfig) notifyq.WorkerConfig {
 	cfg.PollOnly = true
 	cfg.RecoveryInterval = maintainEvery
 
+	noBackoff := notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: time.Millisecond}
 	if cfg.Publisher != nil {
 		cfg.Relay.PollInterval = pollEvery
-		cfg.Relay.Retry = notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: time.Millisecond}
+		cfg.Relay.Retry = noBackoff
 
 		options := testmode.Get(&cfg.Relay)
 		options.DisableHeartbeat = true
@@ -131,7 +133,13 @@ func sequentialConfig(cfg notifyq.WorkerConfig) notifyq.WorkerConfig {
 
 	if cfg.TenantWebhooks != nil {
 		cfg.TenantWebhooks = new(*cfg.TenantWebhooks)
-		cfg.TenantWebhooks.Relay.PollInterval = pollEvery
+		relay := &cfg.TenantWebhooks.Relay
+		relay.PollInterval = pollEvery
+		relay.Retry = noBackoff
+
+		options := testmode.Get(relay)
+		options.DisableBreaker = true
+		testmode.Set(relay, options)
 	}
 
 	cfg.Providers = maps.Clone(cfg.Providers)
@@ -306,9 +314,7 @@ func anythingDue(
 	}
 
 	if cfg.TenantWebhooks != nil && cfg.AllowedRecipients == nil {
-		// Ten failures can open an endpoint's circuit, which holds back its due deliveries.
-		skipFailing := worker.Stats().TenantWebhooks.Failed >= 10
-		due, err := queue.DeliveriesDue(ctx, pool, skipFailing)
+		due, err := queue.DeliveriesDueSoon(ctx, pool, dueSoonMargin, worker.Stats().TenantWebhooks.Failed > 0)
 		if err != nil {
 			return false, err
 		}
@@ -321,7 +327,7 @@ func anythingDue(
 		return false, nil
 	}
 	filter, _ := topics.Parse(cfg.Relay.Topics) // NewWorker has checked it
-	return queue.EventsDueSoon(ctx, pool, dueSoonMargin, filter)
+	return queue.EventsDueSoon(ctx, pool, dueSoonMargin, filter, worker.Stats().Relay.Failed > 0)
 }
 
 func hooksOf(cfg *notifyq.WorkerConfig) store.Hooks {

@@ -51,7 +51,7 @@ type Health struct {
 
 // Reminder is a task that is not urgent yet.
 type Reminder struct {
-	// Code is "key_expiring", "no_reserve" or "no_retention"; see
+	// Code is "key_expiring", "no_reserve", "no_retention" or "tenant_endpoint_disabled"; see
 	// https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md.
 	//
 	// Up to 20 keys are listed. A short-lived key is listed only in the last third of its lifetime, or on its last day.
@@ -246,6 +246,7 @@ const (
 const (
 	ProblemSettingsDiffer   ProblemCode = "settings_differ"   // running processes disagree on a setting; see notifyq.Client.Register
 	ProblemSecretUnreadable ProblemCode = "secret_unreadable" // a worker cannot decrypt the secret of a tenant's webhook endpoint
+	ProblemHeadersFailing   ProblemCode = "headers_failing"   // the hook TenantWebhooks.Headers fails for a tenant's webhook endpoint
 	ProblemNotAllowed       ProblemCode = "not_allowed"       // a list of allowed recipients refused recent jobs
 	ProblemWebhooksHeld     ProblemCode = "webhooks_held"     // tenants' webhooks wait because of WorkerConfig.AllowedRecipients
 )

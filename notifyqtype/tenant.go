@@ -199,7 +199,7 @@ type TenantKey struct {
 	// digits and ._- characters.
 	Name string
 
-	// Scopes has one or more of "schedule", "read", "reveal", "operate" and "users".
+	// Scopes has one or more of "schedule", "read", "reveal", "operate", "users" and "webhooks".
 	Scopes []string
 
 	CreatedAt  time.Time

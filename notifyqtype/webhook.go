@@ -1,6 +1,8 @@
 package notifyqtype
 
 import (
+	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -10,21 +12,56 @@ import (
 type WebhookEndpoint struct {
 	// EndpointStatus holds the name and health. Its Reason is "manual" after WebhookEndpoints.Disable.
 	EndpointStatus
+	// WebhookSettings never has Secret or Headers here.
 	WebhookSettings
-	ID        string // identifies the endpoint in logs
-	Tenant    string
-	CreatedAt time.Time
+	HeaderNames []string // sorted
+	ID          string   // identifies the endpoint in logs
+	Tenant      string
+	CreatedAt   time.Time
 }
 
-// WebhookSettings holds the settings that can be changed after an endpoint is created.
+// LogValue identifies the endpoint. It omits the URL, which can contain a token.
+func (e WebhookEndpoint) LogValue() slog.Value {
+	return slog.GroupValue(slog.String("id", e.ID), slog.String("tenant", e.Tenant), slog.String("name", e.Name))
+}
+
+// WebhookSettings holds the settings of a tenant's endpoint.
 type WebhookSettings struct {
-	// URL is an http or https URL of at most 2,048 bytes, without credentials or a fragment.
+	// URL is an http or https URL of at most 2,048 bytes, without a fragment. A login, as in https://ann:secret@example.com,
+	// is removed from the URL and becomes the header Authorization.
 	URL string
 
-	// Events lists up to 50 topics to send, such as "notification.failed". A trailing "*" matches any suffix. An empty list
-	// matches all of notifyq's topics. The application's topics need their name, or a pattern that matches none of notifyq's.
+	// Events lists up to 50 topics to send, such as "invoice.paid". A trailing "*" matches any suffix, but a pattern that matches
+	// one of notifyq's topics matches none of the application's. "@application" matches all of the application's topics.
+	// "*" and an empty list match all of notifyq's, and so does "@notifyq", which is stored as "*".
 	Events []string
+
+	// Secret is an existing signing secret, and only Create accepts it. It has at most 1,024 bytes of text, without control
+	// characters or surrounding white space. If it is empty, one is generated.
+	Secret string `json:"-"`
+
+	// Headers are sent with every request. There can be 10, with 4,096 bytes of printable ASCII in total. They are encrypted, and
+	// cannot be retrieved later. Content-Type, the names of cloud metadata services and those that are reserved in an event are
+	// refused, except Authorization.
+	Headers map[string]string `json:"-"`
+
+	// Body is the format of the application's events. The default is TenantWebhooks.Body. It cannot be changed later.
+	Body WebhookBody
 }
+
+// LogValue omits the URL, the secret and the headers.
+func (s WebhookSettings) LogValue() slog.Value {
+	return slog.GroupValue(slog.Any("events", s.Events), slog.String("body", string(s.Body)))
+}
+
+// WebhookBody is the format in which an endpoint receives the application's events. It does not apply to notifyq's own events.
+type WebhookBody string
+
+// The formats of a request's body.
+const (
+	WebhookBodyEnvelope WebhookBody = "envelope" // as shown for WebhookEvent
+	WebhookBodyData     WebhookBody = "data"     // only WebhookEvent.Data
+)
 
 // TopicWebhookTest is the topic of the event that notifyq.WebhookEndpoints.SendTest sends.
 const TopicWebhookTest = "webhook.test"
@@ -51,10 +88,42 @@ type WebhookDelivery struct {
 	State         WebhookState
 	ParkedReason  ParkedReason
 	Failures      int    // failed attempts since the delivery was created or replayed
-	LastError     string // includes the status and the redacted body of the response, if there was one
+	LastStatus    int    // the HTTP status of the last attempt, or 0 if it got no response or none is logged
+	LastError     string // why the last attempt failed, or why none can be made; empty once it is published
 	CreatedAt     time.Time
 	NextAttemptAt time.Time // zero unless an attempt is scheduled
 	FinishedAt    time.Time // when it was published or parked
+
+	// Body is the request body, exactly as it is sent. Only WebhookEndpoints.Delivery sets it. An erasure removes the
+	// idempotency key and the user from the bodies of notifyq's events, both here and in later attempts.
+	Body []byte
+
+	// Attempts holds up to ten attempts, oldest first, including those before a replay. Only WebhookEndpoints.Delivery sets it.
+	// An eleventh attempt replaces the oldest one with status 429, or else the oldest.
+	Attempts []WebhookAttempt
+}
+
+// WithoutBodies returns a copy of d without the request body and the responses. Show it to those who may not see personal data.
+func (d WebhookDelivery) WithoutBodies() WebhookDelivery {
+	d.Body = nil
+	d.Attempts = slices.Clone(d.Attempts)
+	for i := range d.Attempts {
+		d.Attempts[i].Response = ""
+	}
+	return d
+}
+
+// WebhookAttempt is one attempt to send a [WebhookDelivery]. If a worker crashes before it records the result, the attempt has
+// only an Error, and At is when the worker's lease expired.
+type WebhookAttempt struct {
+	At       time.Time     // when it began
+	Status   int           // the HTTP status, or 0 if there was no response
+	Duration time.Duration // in whole milliseconds
+	Error    string        // empty if it succeeded
+
+	// Response is the first 1 KB of a failed attempt's response body, without the endpoint's secrets. It can quote the
+	// request. An erasure clears it, and replaces the Error with "erased".
+	Response string
 }
 
 // WebhookDeliveryFilter selects one page of an endpoint's deliveries. All fields are optional.

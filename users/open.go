@@ -31,8 +31,9 @@ type Setup struct {
 	// to its subchannels, unless they have their own.
 	Client notifyq.ClientConfig
 
-	// Worker has this process's providers. Without any, the process only schedules, even with TenantWebhooks. Open sets Client,
-	// and derives the defaults of Schema, Logger and UnsubscribeURL.
+	// Worker has this process's providers. Without any, the process delivers no jobs, and ignores the fields that concern them. It
+	// still runs the Publisher and sends TenantWebhooks. Open sets Client, and derives the defaults of Schema, Logger and
+	// UnsubscribeURL.
 	Worker notifyq.WorkerConfig
 
 	// Remote lists the channels that other processes serve, each with its provider's validator, such as smtp.Check, or nil.
@@ -104,6 +105,7 @@ func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
 
 	app := &App{worker: s.Worker}
 	core.Of(&app.worker).KeepsRefusedMailboxes = s.KeepRefusedMailboxes
+	core.Of(&app.worker).ProvidersOptional = true
 
 	app.Queue, err = notifyq.NewClient(pool, cfg)
 	if err != nil {
@@ -276,7 +278,10 @@ func (a *App) configureWorker() error {
 	return withFieldPrefix("Worker.", err)
 }
 
-func (a *App) runsWorker() bool { return len(a.worker.Providers) > 0 || a.worker.MaintenanceOnly }
+func (a *App) runsWorker() bool {
+	w := &a.worker
+	return len(w.Providers) > 0 || w.MaintenanceOnly || w.Publisher != nil || w.TenantWebhooks != nil
+}
 
 // coveredChannels returns the channels that general covers.
 func coveredChannels(general notifyq.Channel, channels []notifyq.Channel) []notifyq.Channel {
@@ -354,7 +359,7 @@ func (a *App) WorkerConfig() notifyq.WorkerConfig {
 	return cfg
 }
 
-// Run runs [Client.Run], the observers, and a worker if the process has providers. It returns when ctx is done and they have
+// Run runs [Client.Run], the observers, and a worker if [Setup.Worker] has work for one. It returns when ctx is done and they have
 // stopped, with the result of [notifyq.Worker.Run].
 //
 // With a metrics.Collector for App.Queue as an observer, it samples the queue, and measures the worker and its providers.

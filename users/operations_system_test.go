@@ -152,16 +152,11 @@ func TestSystemAnArchiveHasTheUserAndTheVariables(t *testing.T) {
 	a.requireGone("zoe-", "ZOE-")
 }
 
-// endpoints is a notifyq.WebhookSender that keeps each URL's events.
-type endpoints map[string]*notifyqtest.Publisher
-
-func (e endpoints) Publisher(url string, _ []string) (notifyq.Publisher, error) { return e[url], nil }
-
 func TestSystemATenantsEventsNameItsUserUntilErasure(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	root, ctx := newApp(t, users.Via{Channel: email}), t.Context()
-	sent, outbox := endpoints{"https://acme.example": {}, "https://bolt.example": {}}, &notifyqtest.Publisher{}
+	sent, outbox := &notifyqtest.WebhookSender{}, &notifyqtest.Publisher{}
 	hooks := &notifyq.TenantWebhooks{EncryptionKeys: []string{base64.StdEncoding.EncodeToString(make([]byte, 32))}, Sender: sent}
 	hooks.Relay.PollInterval, hooks.Relay.EventDetails = 20*time.Millisecond, true
 	admin, err := notifyq.NewClient(root.pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: root.db.Schema, TenantWebhooks: hooks, Logger: slog.New(slog.DiscardHandler)}))
@@ -179,16 +174,20 @@ func TestSystemATenantsEventsNameItsUserUntilErasure(t *testing.T) {
 	a.notify(news("a", "zoe-42"))
 	a.put(person("zoe-42", "zoe-new@example.com"))
 	received := func(n int) func() bool {
-		return func() bool { return len(sent["https://acme.example"].Events()) >= n && len(outbox.Events()) >= n }
+		return func() bool { return len(sent.Requests()) >= n && len(outbox.Events()) >= n }
 	}
 	root.runUntil(received(2))
 	a.notify(news("b", "zoe-42"))
 	a.prefer("zoe-42", email, false)
 	root.runUntil(received(4))
 
-	for _, p := range []*notifyqtest.Publisher{sent["https://acme.example"], outbox} {
+	var ofTenant []notifyq.Event
+	for _, r := range sent.To("https://acme.example") {
+		ofTenant = append(ofTenant, notifyq.Event{Topic: r.Topic, Body: r.Body})
+	}
+	for _, events := range [][]notifyq.Event{ofTenant, outbox.Events()} {
 		var topics []string
-		for _, e := range p.Events() {
+		for _, e := range events {
 			topics = append(topics, e.Topic)
 			if e.Topic != notifyq.TopicSuppressionAdded {
 				require.Contains(t, string(e.Body), `"user":"zoe-42"`)
@@ -196,7 +195,7 @@ func TestSystemATenantsEventsNameItsUserUntilErasure(t *testing.T) {
 		}
 		require.ElementsMatch(t, []string{notifyq.TopicSent, notifyq.TopicRequestFinished, notifyq.TopicRequestFinished, notifyq.TopicSuppressionAdded}, topics)
 	}
-	require.Empty(t, sent["https://bolt.example"].Events())
+	require.Empty(t, sent.To("https://bolt.example"))
 	_, err = a.Erase(ctx, "zoe-42", op)
 	require.NoError(t, err)
 	a.requireGone("zoe-", "ZOE-")

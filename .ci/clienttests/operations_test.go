@@ -221,9 +221,14 @@ func (c *caller) redrives() {
 }
 
 func (c *caller) webhooks() {
-	c.path["Name"] = "crm"
-	c.run(`create-webhook-endpoint {"name": "crm", "url": "` + base + `/webhooks/mock"}
-		get-webhook-endpoint rotate-webhook-secret test-webhook-endpoint list-webhook-deliveries disable-webhook-endpoint`)
+	c.path["Name"] = "My CRM"
+	imported := `{"name": "My CRM", "url": "` + base + `/webhooks/mock", "secret": "plain", "headers": {"X-Shop": "7"}, "body": "data"}`
+	c.call("create-webhook-endpoint", imported, "201")
+	c.call("create-webhook-endpoint", imported, "200")
+	c.run("get-webhook-endpoint rotate-webhook-secret test-webhook-endpoint")
+	c.path["EventId"] = c.member("eventId")
+	await(c.t, "the test has ended", func() bool { c.run("get-webhook-delivery"); return c.member("state") != "pending" })
+	c.run("list-webhook-deliveries disable-webhook-endpoint")
 	c.job("parked", "", "SENT")
 	await(c.t, "a delivery is parked", func() bool { c.run("list-webhook-deliveries"); return c.member("state") == "parked" })
 	c.call("retry-event", "", "404") // the operator's endpoint accepts every event

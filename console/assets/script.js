@@ -1,4 +1,4 @@
-// Progressive enhancements. Every page also works without JavaScript.
+// Progressive enhancements. Only the page that opens a portal's link needs JavaScript.
 'use strict'
 
 // Ages follow the server's clock, so that a wrong browser clock cannot make old data look fresh.
@@ -105,10 +105,19 @@ async function continueScan() {
 	}
 }
 
+// A delivery that is being sent usually ends within seconds.
+async function watchDelivery() {
+	for (let i = 0; i < 20 && document.querySelector('[data-sending]'); i++) {
+		await new Promise(resolve => setTimeout(resolve, 250 * (i + 1)))
+		await refresh()
+	}
+}
+
 function startRefreshing() {
 	if (parts().length === 0 || 'posted' in document.body.dataset) return
 	toggle.parentElement.hidden = false
 	setInterval(refresh, every)
+	watchDelivery()
 	document.addEventListener('visibilitychange', refresh)
 	toggle.addEventListener('click', () => {
 		on = !on
@@ -116,6 +125,26 @@ function startRefreshing() {
 		toggle.nextElementSibling.textContent = on ? 'is on.' : 'is off.'
 		refresh()
 	})
+}
+
+// Narrow a long list of topics. Hidden boxes stay ticked, and are submitted.
+for (const search of document.querySelectorAll('.topics input[type=search]')) {
+	search.hidden = false
+	search.addEventListener('keydown', event => { if (event.key === 'Enter') event.preventDefault() })
+	search.addEventListener('input', () => {
+		const wanted = search.value.trim().toLowerCase()
+		for (const label of search.nextElementSibling.children) label.hidden = !label.textContent.toLowerCase().includes(wanted)
+	})
+}
+
+// A portal's link has its token in the fragment, which no server or Referer sees. It must not stay in the history either.
+const link = document.getElementById('link')
+if (link && location.hash) {
+	link.elements.token.value = location.hash.slice(1)
+	history.replaceState(null, '', location.pathname)
+	link.submit()
+} else if (link) {
+	location.replace('./')
 }
 
 showTimes()

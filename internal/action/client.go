@@ -42,6 +42,9 @@ type Client struct {
 	ScopeErr error   // returned by every call
 	Options  Options
 
+	// IsCustomer is set by sibling.ForCustomer. It is not an option, because With must not drop it.
+	IsCustomer bool
+
 	// These come from the configuration.
 	KeyFunc        func(channel notifyqtype.Channel, recipient string) string
 	HasCustomKeys  bool // the application supplied KeyFunc
@@ -53,7 +56,8 @@ type Client struct {
 	// These are zero without ClientConfig.TenantWebhooks.
 	WebhookKeys     *keyring.Ring
 	WebhookTopics   topics.Offer
-	CheckWebhookURL func(url, secret string) error
+	WebhookBody     notifyqtype.WebhookBody
+	CheckWebhookURL func(url string) error
 
 	// What sibling packages have added; see core.ClientStages.
 	Templates       core.Templates

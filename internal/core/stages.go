@@ -38,6 +38,9 @@ type WorkerStages[Queue, Target, Delivery any] struct {
 	// KeepsRefusedMailboxes exempts undeliverable mailboxes from automatic suppression; see users.Setup.
 	KeepsRefusedMailboxes bool
 
+	// ProvidersOptional is set if processes with and without providers share the configuration; see users.Setup.
+	ProvidersOptional bool
+
 	// ListsReviewed is set if the caller has reported the mistakes in the lists of allowed recipients.
 	ListsReviewed bool
 

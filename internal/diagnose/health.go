@@ -826,7 +826,7 @@ func countEvents(n int64, what string) string {
 // webhookProblems covers tenants' webhooks. An operator sees whether deliveries are claimed, and a tenant sees its own
 // endpoints, so that one tenant's broken endpoint does not raise a warning for the operator.
 func (s *snapshot) webhookProblems() []notifyqtype.Problem {
-	problems := s.secretProblems()
+	problems := s.skippedProblems()
 	if lag := s.outbox.DeliveryLag; lag > 0 && s.webhooksHeld() {
 		problems = append(problems, notifyqtype.Problem{
 			Code:  notifyqtype.ProblemWebhooksHeld,

@@ -143,8 +143,16 @@ var problemCases = map[notifyqtype.ProblemCode]struct {
 		notifyqtype.HealthWarning, operatorOnly, "WEBHOOK_URL differs between processes: set on worker w1; not set on worker w2.", "",
 	},
 	notifyqtype.ProblemSecretUnreadable: {
-		func(s *snapshot) { s.unreadable = []store.UnreadableEndpoint{{Name: "crm", Deliveries: 2}} },
+		func(s *snapshot) {
+			s.skipped = []store.SkippedEndpoint{{Name: "crm", Reason: store.SecretUnreadable, Deliveries: 2}}
+		},
 		notifyqtype.HealthWarning, withoutAdvice, "Deliveries to webhook endpoint crm are waiting, because a worker cannot decrypt its secret.", "",
+	},
+	notifyqtype.ProblemHeadersFailing: {
+		func(s *snapshot) {
+			s.skipped = []store.SkippedEndpoint{{Name: "crm", Reason: store.HeadersFailed, Deliveries: 2}}
+		},
+		notifyqtype.HealthWarning, withoutAdvice, "Deliveries to webhook endpoint crm are waiting, because a worker cannot prepare their headers.", "",
 	},
 	notifyqtype.ProblemNotAllowed: {
 		func(s *snapshot) {

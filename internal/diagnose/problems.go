@@ -50,6 +50,7 @@ var problemTable = map[notifyqtype.ProblemCode]visibility{
 
 	notifyqtype.ProblemBudgetExhausted:  withoutAdvice,
 	notifyqtype.ProblemSecretUnreadable: withoutAdvice,
+	notifyqtype.ProblemHeadersFailing:   withoutAdvice,
 	notifyqtype.ProblemNotAllowed:       withoutAdvice,
 	notifyqtype.ProblemNoticesWaiting:   withoutAdvice,
 

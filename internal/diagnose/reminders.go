@@ -3,6 +3,7 @@ package diagnose
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/registration"
@@ -14,10 +15,42 @@ const (
 	keyExpiryNotice = 14 * 24 * time.Hour
 	maxKeyReminders = 20
 	largeHistory    = 1_000_000 // rows
+
+	disabledEndpointNotice = 7 * 24 * time.Hour
+	maxNamedEndpoints      = 3
 )
 
 func (s *snapshot) reminders() []notifyqtype.Reminder {
-	return append(s.keyReminders(), s.retentionReminders()...)
+	return slices.Concat(s.keyReminders(), s.endpointReminders(), s.retentionReminders())
+}
+
+// endpointReminders tells the operator of tenants' endpoints that relays have disabled. It is no problem, because only the tenant can
+// repair its endpoint, and may never do so.
+func (s *snapshot) endpointReminders() []notifyqtype.Reminder {
+	disabled := s.disabledEndpoints
+	if disabled.Count == 0 {
+		return nil
+	}
+
+	var names []string
+	for _, endpoint := range disabled.Latest {
+		owner := "the default tenant"
+		if endpoint.Tenant != "" {
+			owner = "tenant " + endpoint.Tenant
+		}
+		names = append(names, endpoint.Name+" of "+owner)
+	}
+
+	list := strings.Join(names, ", ")
+	if more := disabled.Count - len(names); more > 0 {
+		list += fmt.Sprintf(" and %d more", more)
+	}
+
+	return []notifyqtype.Reminder{{
+		Code: "tenant_endpoint_disabled",
+		Text: "Relays have disabled " + countNoun(disabled.Count, "webhook endpoint") + " in the last seven days: " + list + ".",
+		Do:   "Tell the tenants, so that they repair and enable their endpoints. The event " + notifyqtype.TopicEndpointDisabled + " can automate that.",
+	}}
 }
 
 func (s *snapshot) keyReminders() []notifyqtype.Reminder {

@@ -174,26 +174,34 @@ func processNames(values []processValue) string {
 	return workerNames(names)
 }
 
-// secretProblems reports tenants' endpoints whose deliveries wait because a worker could not decrypt their secret.
-func (s *snapshot) secretProblems() []notifyqtype.Problem {
+// skippedProblems reports tenants' endpoints whose deliveries wait because a worker could not build their requests.
+func (s *snapshot) skippedProblems() []notifyqtype.Problem {
 	var problems []notifyqtype.Problem
-	for _, e := range s.unreadable {
+	for _, e := range s.skipped {
 		endpoint := "webhook endpoint " + e.Name
 		if s.tenant == nil && e.Tenant != "" {
 			endpoint += " of tenant " + e.Tenant
 		}
 
-		problems = append(problems, notifyqtype.Problem{
-			Code:     notifyqtype.ProblemSecretUnreadable,
+		p := notifyqtype.Problem{
 			Level:    notifyqtype.HealthWarning,
 			Tenant:   e.Tenant,
 			Endpoint: e.Name,
 			Count:    e.Deliveries,
 			Since:    e.Since,
-			Text:     "Deliveries to " + endpoint + " are waiting, because a worker cannot decrypt its secret.",
-			Do: "Add the key that encrypted it to the workers' ENCRYPTION_KEYS. " +
-				"If that key is lost, rotate the endpoint's secret.",
-		})
+			Text:     "Deliveries to " + endpoint + " are waiting, because a worker cannot ",
+		}
+
+		if e.Reason == store.HeadersFailed {
+			p.Code = notifyqtype.ProblemHeadersFailing
+			p.Text += "prepare their headers."
+			p.Do = "Find webhook.headers_failed in the workers' logs. Then fix TENANT_WEBHOOK_HEADERS (TenantWebhooks.Headers in Go)."
+		} else {
+			p.Code = notifyqtype.ProblemSecretUnreadable
+			p.Text += "decrypt its secret."
+			p.Do = "Add the key that encrypted it to the workers' ENCRYPTION_KEYS. If that key is lost, rotate the endpoint's secret."
+		}
+		problems = append(problems, p)
 	}
 
 	return problems

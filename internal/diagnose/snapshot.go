@@ -45,6 +45,9 @@ func (r Reader) Health(ctx context.Context, params HealthRequest) (notifyqtype.H
 	if len(snap.unchecked) == 0 {
 		snap.upkeep, _ = r.Store.Upkeep(ctx, r.Pool, r.Tenant, keyExpiryNotice, maxKeyReminders) // reminders never change the level
 	}
+	if len(snap.unchecked) == 0 && r.Tenant == nil { // a tenant's own endpoints are among its problems
+		snap.disabledEndpoints, _ = r.Store.DisabledEndpoints(ctx, r.Pool, disabledEndpointNotice, maxNamedEndpoints)
+	}
 	if len(snap.retentionReminders()) > 0 {
 		snap.schemaBytes, _ = r.Store.SchemaBytes(ctx, r.Pool) // the reminder is useful without it
 	}
@@ -101,26 +104,27 @@ type snapshot struct {
 	// err is the error of the first check that failed.
 	err error
 
-	upkeep    store.Upkeep
-	database  store.Writability
-	origin    store.Origin
-	workers   []store.KnownWorker
-	holds     []store.HoldRow
-	failures  []store.FailureRow
-	redrives  []store.Redrive
-	endpoints []store.Endpoint
-	webhooks  []store.TenantEndpoint // only in a tenant's snapshot
-	outbox    store.Outbox
-	channels  []Channel
-	stalled   []store.Stalled
-	notices   []store.NoticeGroup
-	results   []store.Results
-	rejected  []store.Rejection
+	upkeep            store.Upkeep
+	disabledEndpoints store.DisabledEndpoints
+	database          store.Writability
+	origin            store.Origin
+	workers           []store.KnownWorker
+	holds             []store.HoldRow
+	failures          []store.FailureRow
+	redrives          []store.Redrive
+	endpoints         []store.Endpoint
+	webhooks          []store.TenantEndpoint // only in a tenant's snapshot
+	outbox            store.Outbox
+	channels          []Channel
+	stalled           []store.Stalled
+	notices           []store.NoticeGroup
+	results           []store.Results
+	rejected          []store.Rejection
 
 	processes    []store.Process    // only in the operator's snapshot
 	missingFiles []core.MissingFile // likewise
 	secret       store.SecretState  // likewise
-	unreadable   []store.UnreadableEndpoint
+	skipped      []store.SkippedEndpoint
 
 	// These are read only if a rule needs them.
 	schemaBytes      int64 // 0 if unknown
@@ -253,7 +257,7 @@ func (r Reader) checkTenantWebhooks(ctx context.Context, snap *snapshot) error {
 		return nil
 	}
 
-	snap.unreadable, err = r.Store.UnreadableEndpoints(ctx, r.Pool, r.Tenant)
+	snap.skipped, err = r.Store.SkippedEndpoints(ctx, r.Pool, r.Tenant)
 	return err
 }
 
@@ -414,7 +418,7 @@ func (r Reader) checkEvents(ctx context.Context, snap *snapshot) error {
 		}
 	}
 
-	snap.unreadable, err = r.Store.UnreadableEndpoints(ctx, r.Pool, nil)
+	snap.skipped, err = r.Store.SkippedEndpoints(ctx, r.Pool, nil)
 	if err != nil {
 		return err
 	}

@@ -70,6 +70,7 @@ func releasedCursors() []releasedCursor {
 		released(tenants.Cursor, "a b", "YSBi"),
 		released(inspect.AuditCursor, int64(1), "AAAAAAAAAAE"),
 		released(webhooks.EndpointCursor, webhooks.EndpointKey{Tenant: "a b", Name: "crm"}, "Y3JtIGEgYg"),
+		released(webhooks.EndpointCursor, webhooks.EndpointKey{Tenant: "a b", Name: "My CRM"}, "TXkvQ1JNIGEgYg"),
 	}
 }
 

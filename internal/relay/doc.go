@@ -18,6 +18,8 @@
 // lets one new event compete, so neither kind starves. A relay with a single endpoint claims only probes while the
 // circuit is open.
 //
+// A 429 does not open the circuit. It gives the endpoint a rate, and an event's first twenty use no attempt; see throttle.go.
+//
 // # Topics
 //
 // A relay that takes every topic claims events in the order in which they fell due. If it has a filter, or a topic is failing, it
@@ -70,7 +72,10 @@
 // second relay publishes that table, so tenants share no capacity with the operator's events. That relay starts once the
 // first endpoint exists.
 //
-// It claims by endpoint, so that one tenant's backlog delays no other; see lanes.go. Every claim reads its endpoints' URLs,
-// secrets and states, so there is no cache to invalidate. The application's events in the outbox are not sent to tenants,
-// because their bodies may be internal to the operator.
+// It claims by endpoint, so that one tenant's backlog delays no other; see lanes.go. A reserve of slots and memory does the same
+// when many endpoints are silent; see reserve.go. Every claim reads its endpoints' URLs, secrets and states, so there is no cache
+// to invalidate.
+//
+// The application's events in the outbox are not sent to tenants, because their bodies may be internal to the operator. In the
+// other direction, the transaction that disables a tenant's endpoint writes an event to the outbox.
 package relay

@@ -14,8 +14,9 @@ import (
 type Endpoint struct {
 	Name         string
 	Target       string
-	Concurrency  int // 0: no limit of its own
-	MaxAttempts  int // 0: the relay's
+	Tenant       string // of a tenant's endpoint, for logs
+	Concurrency  int    // 0: no limit of its own
+	MaxAttempts  int    // 0: the relay's
 	DisableAfter time.Duration
 	Schedule     string // for Config.Delay
 }
@@ -44,6 +45,7 @@ type endpoint struct {
 	backlogged  bool          // it had deferred events when the relay last looked
 	mayOvertake int           // how many more new events may compete with them
 	circuit     circuit
+	throttle    throttle
 
 	// The results since the last report.
 	succeeded    bool
@@ -81,14 +83,19 @@ const (
 	slotDisabled
 )
 
-// takeSlot starts a send if the endpoint has room. With slotLater it returns the time until the event is
-// expected to get a slot.
+// takeSlot starts a send if the endpoint has room. With slotGranted, it returns the time until the send may begin. With slotLater,
+// it returns the time until the event is expected to get a slot.
 func (e *endpoint) takeSlot(event *Event, now time.Time) (slotResult, time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
 	if !e.stored.DisabledAt.IsZero() {
 		return slotDisabled, 0
+	}
+
+	// Where claims follow the endpoint's rate, its events wait in the table and need no queue.
+	if wait := e.throttle.wait(now); wait > paceAhead && e.capacity.claimsByEndpoint() {
+		return slotLater, min(wait, maxGap)
 	}
 
 	room := e.hasRoom(event.untried(), event.backlog, now)
@@ -103,10 +110,16 @@ func (e *endpoint) takeSlot(event *Event, now time.Time) (slotResult, time.Durat
 	}
 
 	// Queue the event behind those that were already released. If that is too far ahead, or the circuit is open, defer
-	// it.
+	// it. A throttled endpoint's queue is short, because its rate can change quickly.
 	if !room {
 		due := later(e.lastDueAt, now).Add(e.sendGap(now))
-		if e.circuit.open || due.Sub(now) > maxSlotWait {
+		longest := maxSlotWait
+		if e.throttle.Active() {
+			due = later(due, now.Add(e.throttle.wait(now)))
+			longest = resumeAhead
+		}
+
+		if e.circuit.open || due.Sub(now) > longest {
 			return slotDeferred, 0
 		}
 		e.lastDueAt = due
@@ -120,7 +133,7 @@ func (e *endpoint) takeSlot(event *Event, now time.Time) (slotResult, time.Durat
 	e.active++
 	e.capacity.taken.Add(1)
 	e.circuit.recordStart(now, e.capacity.random)
-	return slotGranted, 0
+	return slotGranted, e.throttle.takeStart(now)
 }
 
 // hasRoom reports whether another send may start. backlog means that events for other endpoints may be waiting.
@@ -129,6 +142,9 @@ func (e *endpoint) hasRoom(untried, backlog bool, now time.Time) bool {
 		e.circuit.expire(now)
 	}
 	if !e.circuit.allows(untried, now) || e.active >= e.circuit.concurrencyLimit(e.maxConcurrency(), now) {
+		return false
+	}
+	if e.throttle.wait(now) > paceAhead {
 		return false
 	}
 
@@ -162,7 +178,7 @@ func (e *endpoint) sendGap(now time.Time) time.Duration {
 	sendTime := max(e.sendTime, e.stalledFor(now)) * 9 / 8
 	concurrency := e.circuit.concurrencyLimit(e.maxConcurrency(), now)
 
-	gap := sendTime / time.Duration(concurrency)
+	gap := max(sendTime/time.Duration(concurrency), e.throttle.Gap())
 	return min(max(gap, minGap), maxGap)
 }
 
@@ -184,8 +200,8 @@ func (e *endpoint) planResume(untried bool, now time.Time) (events int, probe bo
 		return 0, false
 	}
 
-	// Fill the part of resumeAhead that released events will not take.
-	taken := later(e.lastDueAt, now).Sub(now)
+	// Fill the part of resumeAhead that released events and the throttle will not take.
+	taken := max(e.lastDueAt.Sub(now), e.throttle.wait(now))
 	free := max(resumeAhead-taken, 0)
 	gap := e.sendGap(now)
 
@@ -201,8 +217,8 @@ func (e *endpoint) markCaughtUp() {
 	e.backlogged = false
 }
 
-// room implements endpoints.room for a publisher's only endpoint.
-func (e *endpoint) room(now time.Time) (events int, probe bool, again time.Time) {
+// room implements endpoints.room for a publisher's only endpoint. held counts the claimed events without an outcome.
+func (e *endpoint) room(held int, now time.Time) (events int, probe bool, again time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
@@ -210,6 +226,20 @@ func (e *endpoint) room(now time.Time) (events int, probe bool, again time.Time)
 		return e.capacity.slots, false, time.Time{} // events are claimed to be parked
 	}
 
+	starting := held - e.active
+	events, probe, again = e.circuitRoom(now)
+	if events < e.capacity.slots {
+		events -= starting
+	}
+	if events <= 0 {
+		return 0, probe, again
+	}
+
+	events, again = e.throttle.room(events, starting, now)
+	return events, probe, again
+}
+
+func (e *endpoint) circuitRoom(now time.Time) (events int, probe bool, again time.Time) {
 	limit := e.circuit.concurrencyLimit(e.maxConcurrency(), now)
 	switch {
 	case e.circuit.open && e.hasRoom(true, false, now):
@@ -248,11 +278,22 @@ func (e *endpoint) recordResult(event *Event, result Result, now time.Time) {
 		e.failures = 0
 		e.failingSince = time.Time{}
 		e.atFault = false
+		e.throttle.recordAccepted(now)
 
 		if closed := e.circuit.recordSuccess(now, e.active); closed {
 			// Estimates from the outage no longer apply.
 			e.lastDueAt = now
 			e.sendTime = usualSendTime
+		}
+		return
+	}
+
+	// A 429 lowers the rate instead of opening the circuit. It counts against the endpoint only if that accepts nothing.
+	if result.throttled() {
+		e.throttle.recordRefused(event.ID, result.RetryAfter, now)
+		if now.Sub(e.throttle.acceptedAt) > acceptsFor {
+			e.atFault = true
+			e.countFailure(now)
 		}
 		return
 	}
@@ -263,18 +304,25 @@ func (e *endpoint) recordResult(event *Event, result Result, now time.Time) {
 	}
 
 	e.circuit.recordFailure(event, wait, now, e.capacity.random)
+	if e.capacity.staysClosed {
+		e.circuit.open = false
+	}
 
 	// Only failures that are the endpoint's fault may disable it. A few events that keep failing do not show that.
 	failsManyEvents := event.untried() && len(e.circuit.failedEvents) > fewEvents
 	if result.Class == NotSent || failsManyEvents {
 		e.atFault = true
 	}
+
+	e.countFailure(now)
+	e.gone = e.gone || result.Class == Gone
+}
+
+func (e *endpoint) countFailure(now time.Time) {
 	if e.failures == 0 {
 		e.failingSince = now
 	}
-
 	e.failures++
-	e.gone = e.gone || result.Class == Gone
 }
 
 // takeReport returns the results since the last report, and whether they need to be written.
@@ -335,6 +383,7 @@ func (e *endpoint) update(stored store.Endpoint) (before store.Endpoint) {
 	if !stored.EnabledAt.Equal(before.EnabledAt) {
 		e.enabledAt = time.Now() // not stored.EnabledAt, which is by the database's clock
 		e.circuit = circuit{}
+		e.throttle = throttle{}
 	}
 	return before
 }
@@ -352,10 +401,14 @@ type capacity struct {
 	slots          int
 	singleEndpoint bool // one receiver gets all events
 	manyEndpoints  bool // hundreds of endpoints may hang at the same time
+	staysClosed    bool // see Config.CircuitsStayClosed
 	random         func() float64
 	taken          atomic.Int64
 	endpoints      atomic.Int64 // endpoints that this relay has used
 }
+
+// claimsByEndpoint reports whether the relay knows an event's endpoint before it claims the event.
+func (c *capacity) claimsByEndpoint() bool { return c.singleEndpoint || c.manyEndpoints }
 
 // allows reports whether an endpoint with that many active sends may start another. One unresponsive endpoint gets a
 // third of the capacity, and two get a quarter each. A slow endpoint that delays others gets two thirds. Any other

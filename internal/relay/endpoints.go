@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/google/uuid"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
@@ -26,6 +27,11 @@ type endpoints struct {
 	watched  map[string]*endpoint // those that may have no room
 
 	deferred chan struct{} // signals that this relay has deferred an event
+
+	// For pacingLoop:
+	pacer    uuid.UUID                       // identifies this relay, whose ID need not be unique
+	refusing map[store.EndpointKey]*endpoint // those that have answered 429 since its last pass; under mu
+	refused  chan struct{}
 }
 
 const defaultEndpointSync = 5 * time.Second
@@ -35,6 +41,7 @@ func newEndpoints(r *Relay) *endpoints {
 		slots:          r.cfg.Concurrency,
 		singleEndpoint: r.cfg.Only.Name != "",
 		manyEndpoints:  r.cfg.Tenants,
+		staysClosed:    r.cfg.CircuitsStayClosed,
 		random:         r.cfg.Random,
 	}
 	return &endpoints{
@@ -43,6 +50,9 @@ func newEndpoints(r *Relay) *endpoints {
 		byName:   make(map[string]*endpoint),
 		watched:  make(map[string]*endpoint),
 		deferred: make(chan struct{}, 1),
+		pacer:    uuid.New(),
+		refusing: make(map[store.EndpointKey]*endpoint),
+		refused:  make(chan struct{}, 1),
 	}
 }
 
@@ -100,12 +110,7 @@ func (p *endpoints) room(now time.Time) (events int, probe bool, again time.Time
 		return p.capacity.slots, false, time.Time{}
 	}
 
-	events, probe, again = ep.room(now)
-	if events < p.capacity.slots {
-		events -= p.relay.inFlight.activeCount() - int(p.capacity.taken.Load()) // claimed events that are about to start
-	}
-
-	return max(events, 0), probe, again
+	return ep.room(p.relay.inFlight.activeCount(), now)
 }
 
 // lookUp returns nil if the endpoint is new or its settings have changed.
@@ -191,7 +196,7 @@ func (p *endpoints) reportOne(ctx context.Context, ep *endpoint) error {
 	}
 
 	return p.relay.taskCall(ctx, func(ctx context.Context) error {
-		stored, found, err := p.relay.cfg.Store.ReportEndpoint(ctx, p.relay.cfg.Pool, report)
+		stored, found, err := p.write(ctx, report)
 		if err != nil {
 			ep.restoreReport(report)
 			return err
@@ -202,6 +207,24 @@ func (p *endpoints) reportOne(ctx context.Context, ep *endpoint) error {
 		}
 		return nil
 	})
+}
+
+// write stores a report. found is false if the endpoint does not exist.
+func (p *endpoints) write(ctx context.Context, report store.EndpointReport) (stored store.Endpoint, found bool, err error) {
+	cfg := &p.relay.cfg
+	if !cfg.Tenants {
+		return cfg.Store.ReportEndpoint(ctx, cfg.Pool, report)
+	}
+
+	stored, found, err = cfg.Store.ReportTenantEndpoint(ctx, cfg.Pool, report, cfg.RelaysDisabled)
+	if err != nil {
+		return store.Endpoint{}, false, err
+	}
+
+	if !stored.DisabledAt.IsZero() {
+		cfg.WakeOthers(ctx) // for the event about it
+	}
+	return stored, found, nil
 }
 
 // refresh reads changes by other relays and operators, in batches.
@@ -313,7 +336,7 @@ func (p *endpoints) update(ep *endpoint, after store.Endpoint) {
 	switch {
 	case before.DisabledAt.IsZero() && !after.DisabledAt.IsZero():
 		if p.relay.cfg.Tenants { // the operator does not need to act
-			log.Info("webhook.endpoint_disabled", "reason", after.Reason)
+			log.Info("webhook.endpoint_disabled", "tenant", ep.info.Tenant, "reason", after.Reason)
 			return
 		}
 		log.Error("endpoint.disabled", "reason", after.Reason, "failingSince", after.FailingSince.UTC())
@@ -336,7 +359,7 @@ const forgetAfter = 10 * time.Minute
 // track adds or updates the endpoints of deliveries whose claim was sent at the given time.
 func (p *endpoints) track(events []*Event, sent time.Time) {
 	for _, e := range events {
-		if e.Delivery.Endpoint == nil {
+		if e.Delivery.Endpoint == nil || e.isTest() {
 			continue
 		}
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Event is one claimed event in memory.
@@ -29,7 +30,11 @@ type Event struct {
 	// The endpoint of a tenant's delivery, as of the claim; see awaitTurn.
 	heldBy  *endpoint
 	hasTurn atomic.Bool
+	grant   grantKind
 
+	attempt *notifyqtype.WebhookAttempt // see logAttempt
+
+	requested    atomic.Bool // the publisher was called
 	concluded    atomic.Bool
 	slotReturned atomic.Bool
 	abandoned    atomic.Bool // the watchdog abandoned its send
@@ -260,6 +265,13 @@ func (f *inFlight) beginSend(e *Event, now time.Time, timeout, grace time.Durati
 	e.deadline = now.Add(min(left, timeout))
 	signal(f.busy)
 	return ""
+}
+
+// suspendSend keeps the watchdog from a send until it begins again.
+func (f *inFlight) suspendSend(e *Event) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	e.deadline = time.Time{}
 }
 
 // setEndpoint notes that e has a slot of ep.

@@ -31,6 +31,9 @@ type lanes struct {
 	byID   map[string]*lane
 	queue  []*lane   // the next to be served is first
 	latest time.Time // the latest due time that a search has seen
+	tested []string  // the endpoints that have due tests
+
+	grantAt time.Time // when a claim may next use the reserve
 }
 
 const (
@@ -52,24 +55,31 @@ func (c *claimer) claimByEndpoint(ctx context.Context, room claimRoom) (claimRes
 		c.foundAll = false
 	}
 
-	bytes := store.DeliveryBytes{First: room.bytes, Others: room.bytes - maxBodyBytes/2}
-	plan := c.planLanes(room.events, bytes.Others > 0)
-	if len(plan) == 0 {
+	if len(c.lanes.tested) > 0 {
+		return c.claimTests(ctx, room)
+	}
+
+	plan := c.planLanes(room, time.Now())
+	if len(plan.parts) == 0 {
 		return claimResult{moreDue: len(c.lanes.queue) > 0, full: true}, nil
 	}
 
 	cfg := &c.relay.cfg
+	small := smallBody(cfg.Concurrency)
 	var leftOut bool
 	events, err := c.claimWith(ctx, func(ctx context.Context, claimant store.Claimant) (claimed []store.ClaimedEvent, err error) {
-		claimed, leftOut, err = cfg.Store.ClaimDeliveries(ctx, cfg.Pool, claimant, plan, bytes)
+		claimed, leftOut, err = cfg.Store.ClaimDeliveries(ctx, cfg.Pool, claimant, plan.parts, small)
 		return claimed, err
 	})
 	if err != nil {
 		return claimResult{}, err
 	}
 
+	for _, e := range events {
+		e.grant = plan.grants[e.Delivery.EndpointID]
+	}
 	if !leftOut { // otherwise, a lane that came back short may have further deliveries
-		c.lanes.advance(plan, events, bytes)
+		c.lanes.advance(plan.parts, events)
 	}
 	return claimResult{events: events, moreDue: len(c.lanes.queue) > 0}, nil
 }
@@ -86,12 +96,13 @@ func (c *claimer) searchEndpoints(ctx context.Context) error {
 		since = time.Time{}
 	}
 
-	found, err := c.relay.cfg.Store.DueEndpoints(ctx, c.relay.cfg.Pool, since)
+	found, tested, err := c.relay.cfg.Store.DueEndpoints(ctx, c.relay.cfg.Pool, since)
 	c.fullScan.Record(started, full, err)
 	if err != nil {
 		return err
 	}
 
+	c.lanes.tested = tested
 	c.lanes.add(found, since)
 	if !full {
 		c.scanLater(c.fullScan.Next())
@@ -114,6 +125,10 @@ func (ls *lanes) add(found []store.DueEndpoint, since time.Time) {
 			ls.queue = append(ls.queue, l)
 		}
 
+		if !since.IsZero() { // the search has not seen the lane's older deliveries
+			endpoint.Size = max(endpoint.Size, l.Size)
+		}
+
 		l.DueEndpoint = endpoint
 		if l.cursor.After(start) { // a delivery may have committed behind the cursor
 			l.cursor = start
@@ -122,43 +137,58 @@ func (ls *lanes) add(found []store.DueEndpoint, since time.Time) {
 	}
 }
 
-// planLanes divides free slots equally among the lanes that have room. Unless hasBytes, an endpoint gets only one delivery.
-func (c *claimer) planLanes(free int, hasBytes bool) []store.DeliveryLane {
-	now := time.Now()
-	var plan []store.DeliveryLane
+// planLanes divides the room among the lanes whose endpoints have room; see reserve.go.
+func (c *claimer) planLanes(room claimRoom, now time.Time) claimPlan {
+	concurrency := c.relay.cfg.Concurrency
+	small := smallBody(concurrency)
+
+	free := min(room.events, room.bytes/small+1)
+	shared := budget{slots: free - reservedSlots(concurrency), bytes: min(room.bytes-reservedBytes, maxClaimBytes)}
+	mayGrant := !now.Before(c.lanes.grantAt)
+
+	var candidates []candidate
 	for _, l := range c.lanes.queue {
-		if len(plan) == free {
+		if !mayGrant && len(candidates) >= shared.slots {
 			break
 		}
 
-		part, again := l.plan(c.relay.endpoints.named(l.ID), now)
+		next, again := l.plan(c.relay.endpoints.named(l.ID), now)
 		c.roomAlarm.Set(again)
-		if !hasBytes {
-			part.Limit = min(part.Limit, 1-part.Held)
+		if l.Size > small {
+			next.large = l.Size
 		}
-		if part.Limit > 0 {
-			plan = append(plan, part)
+		if next.part.Limit > 0 {
+			candidates = append(candidates, next)
 		}
 	}
 
-	for i := range plan {
-		part := &plan[i]
-		part.Limit = min(part.Limit, free/(len(plan)-i))
-		part.Newest = min(part.Newest, part.Limit)
-		free -= part.Limit
+	var plan claimPlan
+	left := plan.share(candidates, shared)
+	if !mayGrant {
+		c.roomAlarm.Set(c.lanes.grantAt)
+		return plan
+	}
+
+	if len(left) > 0 {
+		grants, again := c.relay.inFlight.grantsLeft(now)
+		c.roomAlarm.Set(again)
+		plan.grant(left, grants, free-plan.slots())
+		c.lanes.grantAt = now.Add(time.Duration(len(c.lanes.queue)) * grantPausePerLane)
 	}
 	return plan
 }
 
 // plan returns what to claim for the lane's endpoint, which is nil if the relay has not used it. If there is no room, again is when
 // to check next, if known.
-func (l *lane) plan(ep *endpoint, now time.Time) (part store.DeliveryLane, again time.Time) {
-	part = store.DeliveryLane{
+func (l *lane) plan(ep *endpoint, now time.Time) (c candidate, again time.Time) {
+	c.lane = l
+	c.part = store.DeliveryLane{
 		Endpoint:  l.ID,
 		From:      l.cursor,
 		NewerThan: l.openedAt,
 	}
 
+	part := &c.part
 	switch {
 	case l.Parks:
 		part.Limit = parkBatch
@@ -168,33 +198,30 @@ func (l *lane) plan(ep *endpoint, now time.Time) (part store.DeliveryLane, again
 		part.Held = int(ep.held.Load())
 		part.Limit, part.Probe, again = ep.claimRoom(part.Held, now)
 		part.Newest = l.mayOvertake
+		c.responsive, c.failing = ep.standing(now)
 	}
 
 	if part.Probe != store.NoProbe {
 		part.Newest = 1
 	}
-	return part, again
+	return c, again
 }
 
 // advance moves the planned lanes to the end of the queue, or drops those that have no further delivery.
-func (ls *lanes) advance(plan []store.DeliveryLane, events []*Event, bytes store.DeliveryBytes) {
+func (ls *lanes) advance(plan []store.DeliveryLane, events []*Event) {
 	claimed := make(map[string]int, len(plan))
 	for _, e := range events {
 		claimed[e.Delivery.EndpointID]++
 		ls.byID[e.Delivery.EndpointID].noteClaimed(e)
 	}
 
-	// A byte limit may have cut a lane short.
+	// A byte limit may have cut a lane short. A lane without any bytes was not known to have a large body, and the next full search
+	// finds it again.
 	size := totalSize(events)
 	var served []*lane
 	for _, part := range plan {
 		n := claimed[part.Endpoint]
-		limit := bytes.Others
-		if part.Held+n == 0 {
-			limit = bytes.First
-		}
-
-		if n == part.Limit || size >= limit {
+		if n == part.Limit || (part.Bytes > 0 && size >= part.Bytes) {
 			served = append(served, ls.byID[part.Endpoint])
 		}
 		delete(ls.byID, part.Endpoint)
@@ -233,6 +260,13 @@ func (e *endpoint) isOutdated(found *store.DueEndpoint) bool {
 	return e.info.Target != found.Target || found.EnabledAt.After(e.stored.EnabledAt)
 }
 
+// standing reports whether the endpoint is known to respond quickly, and whether its last send failed.
+func (e *endpoint) standing(now time.Time) (responsive, failing bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return !e.unresponsive(now) && e.sendTime <= slowSend, len(e.circuit.failedEvents) > 0
+}
+
 const (
 	// An endpoint whose sends take less than quickSend gets deliveries in advance, or it would be idle during each claim.
 	quickSend   = 250 * time.Millisecond
@@ -247,6 +281,16 @@ func (e *endpoint) claimRoom(held int, now time.Time) (n int, probe store.ProbeK
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
+	n, probe, again = e.unthrottledRoom(held, now)
+	if n <= 0 {
+		return n, probe, again
+	}
+
+	n, again = e.throttle.room(n, held-e.active, now)
+	return n, probe, again
+}
+
+func (e *endpoint) unthrottledRoom(held int, now time.Time) (n int, probe store.ProbeKind, again time.Time) {
 	if e.active == 0 {
 		e.circuit.expire(now)
 	}

@@ -25,6 +25,7 @@ type outcome struct {
 	delay      time.Duration
 	parkReason string            // the reason, if the event is parked
 	unsent     bool              // the failure was counted already
+	throttled  bool              // the failure is a 429 that uses no attempt
 	disabled   store.EndpointKey // the disabled endpoint that the event waits for, if any
 	why        string            // the reason for a release
 
@@ -67,10 +68,19 @@ func (rec *recorder) mayWait(queued []outcome) bool {
 	return rec.relay.inFlight.activeCount() > 1 // the last queued event may still count as active
 }
 
+// unstorableError replaces the error of an attempt, which would otherwise look like a success.
+const unstorableError = "the database refused the text of the error"
+
 // stripErrorText removes the publisher's text from an outcome that the database refuses. It reports whether there was any.
 func stripErrorText(o *outcome) bool {
 	had := o.result.Error != ""
 	o.result.Error = ""
+
+	if a := o.event.attempt; a != nil && a.Error != "" && a.Error != unstorableError {
+		a.Error = unstorableError
+		a.Response = ""
+		had = true
+	}
 	return had
 }
 
@@ -116,6 +126,10 @@ func (rec *recorder) addRow(b *store.EventBatch, o *outcome) {
 
 	switch o.kind {
 	case published:
+		if event.Delivery != nil {
+			b.Delivered = append(b.Delivered, store.Delivered{ID: event.ID, Token: event.token, Attempt: event.attempt})
+			return
+		}
 		if event.Source().IsForwarded() {
 			b.Forwarded.Add(event.ID, event.token)
 			return
@@ -129,7 +143,9 @@ func (rec *recorder) addRow(b *store.EventBatch, o *outcome) {
 			Delay:     o.delay,
 			Error:     o.result.Error,
 			Parked:    o.parkReason,
-			Uncounted: o.unsent,
+			Uncounted: o.unsent || o.throttled,
+			Throttled: o.throttled,
+			Attempt:   event.attempt,
 		}
 		if ep := rec.relay.inFlight.endpointOf(event); ep != nil {
 			row.Endpoint = ep.info.Name
@@ -145,6 +161,7 @@ func (rec *recorder) addRow(b *store.EventBatch, o *outcome) {
 				Delay:     o.delay,
 				Error:     o.result.Error,
 				Uncounted: true,
+				Attempt:   event.attempt,
 			})
 			return
 		}
@@ -155,6 +172,7 @@ func (rec *recorder) addRow(b *store.EventBatch, o *outcome) {
 			Delay:       o.delay,
 			Disabled:    o.disabled,
 			DeferredFor: o.deferredFor,
+			Attempt:     event.attempt,
 		})
 	}
 }
@@ -221,6 +239,8 @@ func (rec *recorder) logOutcome(o *outcome) {
 		log.Debug("event.published")
 	case o.kind == released:
 		log.Debug("event.released", "why", o.why)
+	case o.throttled:
+		log.Debug("event.released", "why", "throttled")
 	case o.parkReason != "":
 		log.Warn("event.parked", "class", o.result.Class, "reason", o.parkReason)
 	case ep != nil:

@@ -52,6 +52,9 @@ type Config struct {
 	// Endpoint must then neither panic nor block.
 	Tenants bool
 
+	// RelaysDisabled is for Tenants. It means that this process's other relay takes the event about a disabled endpoint.
+	RelaysDisabled bool
+
 	// Tasks, if set, returns the maintenance tasks to run instead of the outbox's retention.
 	Tasks func(db maintenance.Database) []maintenance.Task
 
@@ -83,6 +86,9 @@ type Config struct {
 	// Thresholds are the failure counts by which metrics group pending events.
 	Thresholds []int32
 
+	// CircuitsStayClosed is false except in notifyqtest.RunDue, which must not wait for probes.
+	CircuitsStayClosed bool
+
 	// EndpointSync is how often endpoint state is written and read. The default is 5 s.
 	EndpointSync time.Duration
 }
@@ -93,6 +99,13 @@ type Result struct {
 	Error      string // clean: valid UTF-8, no NUL, bounded
 	RetryAfter time.Duration
 	Overloaded bool // the endpoint needs fewer requests, whatever the event
+
+	// Status is the HTTP status, or 0 if there was no response. The outbox's relay knows it only with Overloaded.
+	Status int
+
+	// Response is the start of a failure's body, as clean as Error and without secrets. It may quote the request's body, so Error
+	// never includes it.
+	Response string
 }
 
 // Class classifies results. Its value appears in logs and in stored event errors.
@@ -189,7 +202,7 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	// The late loops must outlive the sends.
 	lateLoops := startLoops(lateCtx, r.recorder.Loop, r.renewLeases, r.watchdogLoop, r.orphans.Loop)
 	intake := startLoops(ctx, r.claimer.loop)
-	periodic := startLoops(ctx, r.sampleLoop, r.endpoints.loop, r.endpoints.resumeLoop, r.sweepLoop, r.slowKeyLoop, r.maintain)
+	periodic := startLoops(ctx, r.sampleLoop, r.endpoints.loop, r.endpoints.resumeLoop, r.endpoints.pacingLoop, r.sweepLoop, r.slowKeyLoop, r.maintain)
 	r.log.Info("relay.started", "concurrency", r.cfg.Concurrency, "connections", r.cfg.Connections)
 
 	<-ctx.Done()
@@ -251,6 +264,7 @@ func (r *Relay) awaitSends(deadline time.Time) int {
 		if e.tryConclude() {
 			stuck++
 			r.returnEndpointSlot(e)
+			e.logAttempt(Result{Error: "the worker shut down before the response arrived"})
 			r.record(releaseOutcome(e, 0, "shutdown"))
 		}
 	}

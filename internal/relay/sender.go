@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // abandonGrace returns how long a send may outlive its context before the watchdog abandons it.
@@ -79,11 +80,11 @@ func (r *Relay) start(event *Event) bool {
 }
 
 // takeEndpointSlot acquires a slot for the event's endpoint, or ends the claim if it cannot. ep is nil if the event has no
-// endpoint.
+// endpoint. It is also nil for a test, which neither depends on its endpoint's health nor changes it.
 //
 //nolint:contextcheck // a send outlives the start of shutdown: it runs under r.sendCtx
 func (r *Relay) takeEndpointSlot(event *Event) (ep *endpoint, ok bool) {
-	if r.cfg.Endpoint == nil {
+	if r.cfg.Endpoint == nil || event.isTest() {
 		return nil, true
 	}
 
@@ -108,7 +109,7 @@ func (r *Relay) takeEndpointSlot(event *Event) (ep *endpoint, ok bool) {
 	switch slot {
 	case slotGranted:
 		r.inFlight.setEndpoint(event, ep)
-		return ep, true
+		return ep, wait == 0 || r.awaitStart(event, ep, wait)
 	case slotDisabled:
 		r.endUnsent(event, parkUntilEnabled(event, ep))
 	case slotDeferred:
@@ -132,6 +133,9 @@ func (r *Relay) maxAttempts(e *Event, ep *endpoint) int {
 	if e.Source().IsForwarded() { // a request must outlast a full backlog, and its receiver refuses it once it is too old
 		return 0
 	}
+	if e.isTest() {
+		return 1
+	}
 	if ep != nil && ep.info.MaxAttempts > 0 {
 		return ep.info.MaxAttempts
 	}
@@ -144,6 +148,8 @@ func (r *Relay) maxAttempts(e *Event, ep *endpoint) int {
 func (r *Relay) attempt(e *Event) Result {
 	ctx, cancel := context.WithDeadline(r.sendCtx, e.deadline)
 	defer cancel()
+
+	e.requested.Store(true)
 	return r.cfg.Publish(ctx, e)
 }
 
@@ -199,6 +205,8 @@ func (r *Relay) recordResult(event *Event, result Result) {
 		return
 	}
 
+	event.logAttempt(result)
+
 	responded := result.Class == Accepted || result.Class == Rejected || result.Class == Gone
 	if responded && r.inFlight.resume(event.startedAt) {
 		r.log.Info("relay.publisher_available")
@@ -217,8 +225,27 @@ func (r *Relay) recordResult(event *Event, result Result) {
 		}
 	case result.Class == Gone && ep != nil:
 		r.disableEndpoint(event, ep)
+	case result.throttled() && ep != nil:
+		r.endpoints.requestLease(ep)
+		r.record(r.countThrottle(event, ep, result))
 	default:
 		r.record(r.countFailure(event, ep, result))
+	}
+}
+
+// logAttempt notes the attempt of a tenant's delivery, for whichever outcome follows. Only the goroutine that has concluded the event
+// may call it.
+func (e *Event) logAttempt(result Result) {
+	if e.Delivery == nil || !e.requested.Load() {
+		return
+	}
+
+	e.attempt = &notifyqtype.WebhookAttempt{
+		At:       e.AttemptedAt(),
+		Status:   result.Status,
+		Duration: time.Since(e.startedAt),
+		Error:    result.Error,
+		Response: result.Response,
 	}
 }
 

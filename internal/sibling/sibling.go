@@ -14,3 +14,12 @@ func With(client *notifyq.Client, options action.Options) *notifyq.Client {
 	*core.Of(&clone) = *core.Of(client).With(options)
 	return &clone
 }
+
+// ForCustomer returns the client of a tenant as that tenant's customer sees it. Its WebhookEndpoints hides notifyq's own events and
+// the endpoints that take them, unless the application's topics list @notifyq. No other method is restricted beyond the tenant.
+// With and ForTenant keep the restriction.
+func ForCustomer(client *notifyq.Client, tenant string) *notifyq.Client {
+	customer := client.ForTenant(tenant)
+	core.Of(customer).IsCustomer = true
+	return customer
+}

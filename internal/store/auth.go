@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 
@@ -325,10 +326,20 @@ const (
 
 // End records a sign-out. expires is the latest time at which a cookie of the session could be valid.
 func (s *ConsoleSessions) End(ctx context.Context, session uuid.UUID, expires time.Time) error {
-	return pipeline(ctx, s.pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
+	_, err := s.EndOnce(ctx, session, expires)
+	return err
+}
+
+// EndOnce is like End, and reports whether this call was the first for the ID. It also records the use of a portal's link.
+func (s *ConsoleSessions) EndOnce(ctx context.Context, id uuid.UUID, expires time.Time) (first bool, err error) {
+	err = pipeline(ctx, s.pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue(s.pruneQuery)
-		b.Queue(s.endQuery, pgUUID(session), optionalTime(expires))
+		b.Queue(s.endQuery, pgUUID(id), optionalTime(expires)).Exec(func(tag pgconn.CommandTag) error {
+			first = tag.RowsAffected() == 1
+			return nil
+		})
 	})
+	return first, err
 }
 
 // Ended reports whether the session's user has signed out.

@@ -104,7 +104,7 @@ select (select count(*) from @outbox_events where id = $1) > 0, (select count(*)
 
 // A redriven event gets a new retry budget, and keeps its last error.
 const resetEventSQL = `parked_at = null, parked_reason = null, endpoint = null, deferred_for = null,
-           claim_token = null, locked_by = null, failure_count = 0`
+           claim_token = null, locked_by = null, failure_count = 0, throttle_count = null`
 
 const signalChangedSQL = `signalled as (
     insert into @outbox_signals (created_at, event_id, order_key)

@@ -18,13 +18,13 @@ const pendingOfEndpointSQL = `coalesce(e.published_at, e.parked_at) is null`
 
 // firstDeliveriesSQL is a recursive CTE with the earliest due time of each endpoint that has pending deliveries. It is a skip
 // scan, which reads one index entry per endpoint.
-const firstDeliveriesSQL = `firsts (endpoint_id, due) as (
-    select ''::text collate "C", 'infinity'::timestamptz
+const firstDeliveriesSQL = `firsts (endpoint_id, due, size) as (
+    select ''::text collate "C", 'infinity'::timestamptz, 0
     union all
-    select e.endpoint_id, e.next_attempt_at
+    select e.endpoint_id, e.next_attempt_at, e.size
       from firsts f
      cross join lateral (
-         select e.endpoint_id, e.next_attempt_at from @webhook_deliveries e
+         select e.endpoint_id, e.next_attempt_at, octet_length(e.body) as size from @webhook_deliveries e
           where e.endpoint_id > f.endpoint_id and ` + pendingOfEndpointSQL + `
           order by e.endpoint_id, e.next_attempt_at limit 1) e
 )`
@@ -35,18 +35,18 @@ const searchedDeliveries = 1000
 // The skip scan runs only if more deliveries are due than were read, because thousands of endpoints may only wait for retries.
 var dueEndpointsSQL = register(`
 with recursive newest as materialized (
-    select e.endpoint_id, e.next_attempt_at as due from @webhook_deliveries e
+    select e.endpoint_id, e.next_attempt_at as due, octet_length(e.body) as size from @webhook_deliveries e
      where e.published_at is null and e.parked_at is null and e.next_attempt_at >= $1 and e.next_attempt_at <= statement_timestamp()
      order by e.next_attempt_at desc, e.id desc limit $2
 ), ` + firstDeliveriesSQL + `, found as materialized (
-    select d.endpoint_id, max(d.due) as due
-      from (select endpoint_id, due from newest
+    select d.endpoint_id, max(d.due) as due, coalesce(max(d.size), 0) as size
+      from (select endpoint_id, due, size from newest
             union all
-            select endpoint_id, due from firsts
+            select endpoint_id, due, size from firsts
              where $1 = '-infinity'::timestamptz and (select count(*) from newest) = $2 and due <= statement_timestamp()) d
      group by d.endpoint_id
 )
-select f.endpoint_id, f.due, statement_timestamp(), coalesce(w.target, ''), w.enabled_at, w.target is null or w.disabled_at is not null
+select f.endpoint_id, f.due, statement_timestamp(), coalesce(w.target, ''), w.enabled_at, w.target is null or w.disabled_at is not null, f.size
   from found f
   left join lateral (select w.target, w.enabled_at, w.disabled_at from @tenant_endpoints w where w.id = f.endpoint_id offset 0) w on true`)
 
@@ -58,21 +58,22 @@ type DueEndpoint struct {
 	Target    string
 	EnabledAt time.Time
 	Parks     bool // it is disabled or deleted
+	Size      int  // of the largest body that the search has seen
 }
 
 // DueEndpoints finds all endpoints that have due deliveries if since is zero. Otherwise, it finds those of the 1,000 deliveries
-// that fell due last, and not before since.
-func (s *Store) DueEndpoints(ctx context.Context, pool *pgxpool.Pool, since time.Time) ([]DueEndpoint, error) {
-	var found []DueEndpoint
-	err := workerRead(ctx, pool, func(b *pgx.Batch) {
+// that fell due last, and not before since. tested is for ClaimTests.
+func (s *Store) DueEndpoints(ctx context.Context, pool *pgxpool.Pool, since time.Time) (found []DueEndpoint, tested []string, err error) {
+	err = workerRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(dueEndpointsSQL), cursorTime(Cursor{At: since}), searchedDeliveries).Query(collectInto(&found, scanDueEndpoint))
+		s.queueTestedEndpoints(b, &tested)
 	})
-	return found, err
+	return found, tested, err
 }
 
 func scanDueEndpoint(row pgx.CollectableRow) (DueEndpoint, error) {
 	var e DueEndpoint
-	err := row.Scan(&e.ID, timeScanner{&e.Due}, &e.FoundAt, &e.Target, timeScanner{&e.EnabledAt}, &e.Parks)
+	err := row.Scan(&e.ID, timeScanner{&e.Due}, &e.FoundAt, &e.Target, timeScanner{&e.EnabledAt}, &e.Parks, &e.Size)
 	return e, err
 }
 
@@ -82,6 +83,7 @@ type DeliveryLane struct {
 	Limit    int
 	From     Cursor // the oldest deliveries are taken after it
 	Held     int    // how many of the endpoint's deliveries the relay already has
+	Bytes    int    // it gets no further large body once the claim's large bodies have this size
 
 	// Up to Newest of the deliveries are instead taken from those that fell due last, within 10 s and after NewerThan. They must
 	// never have failed.
@@ -107,6 +109,7 @@ var deliveryLaneColumns = columns[DeliveryLane]{
 	{"from_at", "timestamptz", perItem(func(l *DeliveryLane) pgtype.Timestamptz { return cursorTime(l.From) })},
 	{"from_id", "uuid", perItem(func(l *DeliveryLane) pgtype.UUID { return pgUUID(l.From.ID) })},
 	{"held", "integer", perItem(func(l *DeliveryLane) pgtype.Int4 { return int4(l.Held) })},
+	{"bytes", "integer", perItem(func(l *DeliveryLane) pgtype.Int4 { return int4(l.Bytes) })},
 	{"newest", "integer", perItem(func(l *DeliveryLane) pgtype.Int4 { return int4(l.Newest) })},
 	{"newer_than", "timestamptz", perItem(func(l *DeliveryLane) pgtype.Timestamptz { return cursorTime(Cursor{At: l.NewerThan}) })},
 	{"probe", "boolean", perItem(func(l *DeliveryLane) pgtype.Bool { return boolean(l.Probe != NoProbe) })},
@@ -115,11 +118,11 @@ var deliveryLaneColumns = columns[DeliveryLane]{
 
 // The lease works as in claimEventsTemplate. The choice among the newest deliveries reads at most 100 of them.
 //
-// An endpoint's first delivery in the relay may use $1 bytes, and its others only $2. The large bodies of hanging endpoints thus
-// leave room for the next endpoint. The commit unlocks any surplus rows.
+// Bodies of up to $1 bytes always fit. Larger ones are counted first for the lanes with the lowest byte limit, so that the other
+// lanes cannot use it up. Then each endpoint's first delivery precedes any second one. The commit unlocks any surplus rows.
 var claimDeliveriesSQL = register(`
 with due as materialized (
-    select d.id, d.next_attempt_at, d.size, bool_and(d.is_newest) as is_newest, min(l.held + d.n) as place
+    select d.id, d.next_attempt_at, d.size, bool_and(d.is_newest) as is_newest, min(l.held + d.n) as place, min(l.bytes) as bytes
       from unnest({arrays}) as l({columns})
      cross join lateral (
          select d.*, row_number() over () as n from (
@@ -147,20 +150,24 @@ with due as materialized (
      group by d.id, d.next_attempt_at, d.size
 ), fitting as materialized (
     select s.id, s.next_attempt_at, s.is_newest, statement_timestamp() as now
-      from (select d.*, sum(d.size) over (order by d.place, d.id) - d.size as before from due d) s
-     where s.before < case s.place when 1 then $1::bigint else $2::bigint end
-)
+      from (select d.*, sum(d.size) filter (where d.size > $1::int and d.bytes > 0) over (order by d.bytes, d.place, d.id) - d.size as before
+              from due d) s
+     where s.size <= $1::int or s.bytes > 0 and s.before < s.bytes
+)`+claimFittingSQL,
+	append(deliveryLaneColumns.placeholders(5), "{of_endpoint}", `e.endpoint_id = l.endpoint and `+pendingOfEndpointSQL)...)
+
+// claimFittingSQL claims the deliveries in a CTE named fitting, and returns what scanDelivery reads.
+var claimFittingSQL = `
 update @webhook_deliveries e
-   set claim_token = $3, locked_by = $4, next_attempt_at = statement_timestamp() + $5::bigint * interval '1 microsecond',
+   set claim_token = $2, locked_by = $3, next_attempt_at = statement_timestamp() + $4::bigint * interval '1 microsecond',
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
-       last_error = case when e.claim_token is null then e.last_error else 'the lease expired before an outcome was recorded' end
+       ` + logExpiredLeaseSQL + `
   from fitting f
  where e.id = any(array[f.id])
 returning e.id, e.event_id, e.endpoint_id, f.is_newest, e.job_id, coalesce(e.status, 0), coalesce(e.attempt_count, 0), e.topic,
           coalesce(e.key, e.job_id::text), e.body, e.created_at, f.now, e.failure_count, f.next_attempt_at,
           coalesce(e.channel, ''), coalesce(e.idempotency_key, ''), coalesce(e.group_name, ''), coalesce(e.category, ''),
-          coalesce(e.user_id, ''), coalesce(e.reason, '')`,
-	append(deliveryLaneColumns.placeholders(6), "{of_endpoint}", `e.endpoint_id = l.endpoint and `+pendingOfEndpointSQL)...)
+          coalesce(e.user_id, ''), coalesce(e.reason, ''), coalesce(e.throttle_count, 0)`
 
 // ClaimedDelivery is the part of a ClaimedEvent that only a delivery to a tenant's endpoint has.
 type ClaimedDelivery struct {
@@ -171,28 +178,29 @@ type ClaimedDelivery struct {
 	OutOfOrder bool            // it was taken from the newest
 }
 
-// DeliveryBytes limits the bodies of a claim.
-type DeliveryBytes struct {
-	First  int // for the deliveries that are their endpoints' only ones in the relay
-	Others int
-}
-
 // ClaimDeliveries is ClaimEvents for tenants' deliveries. It also reads their endpoints, so a relay never uses an outdated
 // URL or secret. leftOut reports that it has left out deliveries, which came with a copy of the database or had no endpoint.
 func (s *Store) ClaimDeliveries(
-	ctx context.Context, pool *pgxpool.Pool, claimant Claimant, lanes []DeliveryLane, bytes DeliveryBytes,
+	ctx context.Context, pool *pgxpool.Pool, claimant Claimant, lanes []DeliveryLane, smallBody int,
 ) (events []ClaimedEvent, leftOut bool, err error) {
 	ids := make([]string, len(lanes))
 	for i := range lanes {
 		ids[i] = lanes[i].Endpoint
 	}
 
+	args := deliveryLaneColumns.args(lanes, smallBody, pgUUID(claimant.Token), claimant.Worker, micros(claimant.Lease))
+	return s.claimDeliveries(ctx, pool, claimant, ids, claimDeliveriesSQL, args)
+}
+
+// claimDeliveries runs a claim for the endpoints with the given IDs.
+func (s *Store) claimDeliveries(
+	ctx context.Context, pool *pgxpool.Pool, claimant Claimant, ids []string, claim statement, args []any,
+) (events []ClaimedEvent, leftOut bool, err error) {
 	var origin Origin
 	var endpoints []TenantEndpoint
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		s.queueOrigin(b, &origin)
-		args := deliveryLaneColumns.args(lanes, bytes.First, bytes.Others, pgUUID(claimant.Token), claimant.Worker, micros(claimant.Lease))
-		b.Queue(s.sql(claimDeliveriesSQL), args...).Query(collectInto(&events, scanDelivery))
+		b.Queue(s.sql(claim), args...).Query(collectInto(&events, scanDelivery))
 		b.Queue(s.sql(tenantEndpointsByIDSQL), ids).Query(collectInto(&endpoints, scanTenantEndpoint))
 	})
 	if err != nil {
@@ -213,10 +221,10 @@ func (s *Store) ClaimDeliveries(
 	for i := range events {
 		event := &events[i]
 		event.Delivery.Endpoint = byID[event.Delivery.EndpointID]
-		if event.Delivery.Endpoint != nil {
-			event.Tenant = event.Delivery.Endpoint.Tenant
+		if to := event.Delivery.Endpoint; to != nil {
+			event.Tenant = to.Tenant
+			event.Body = RequestBody(to, event.Topic, event.Body, event.EventDetails)
 		}
-		event.Body = event.appendTo(event.Body)
 	}
 
 	events, err = s.deleteOrphanedDeliveries(ctx, pool, claimant.Token, events)
@@ -287,6 +295,7 @@ func scanDelivery(row pgx.CollectableRow) (ClaimedEvent, error) {
 		&event.Category,
 		&event.User,
 		&event.Reason,
+		&event.Throttles,
 	)
 	if err != nil {
 		return ClaimedEvent{}, err
@@ -305,7 +314,8 @@ func scanDelivery(row pgx.CollectableRow) (ClaimedEvent, error) {
 }
 
 // A delivery that waits for its own endpoint does not lag, because more workers are not the remedy. That is the case while the
-// endpoint has a claimed delivery, or has failed often enough to open its circuit. A claim's due time is the end of its lease.
+// endpoint has a claimed delivery, has a lowered rate, or has failed often enough to open its circuit. A claim's due time is the end
+// of its lease. A lowered rate outlasts its pacing lease by less than a minute.
 var deliveryLagSQL = register(`
 with recursive ` + firstDeliveriesSQL + `
 select coalesce(greatest(extract(epoch from statement_timestamp() - min(f.due)) * 1000000, 0), 0)::bigint
@@ -313,7 +323,8 @@ select coalesce(greatest(extract(epoch from statement_timestamp() - min(f.due)) 
  where (select e.next_attempt_at from @webhook_deliveries e where e.published_at is null and e.parked_at is null
          order by e.next_attempt_at, e.id limit 1) <= statement_timestamp()
    and case when isfinite(f.due) and f.due <= statement_timestamp() then
-           (select w.failures >= 10 and w.disabled_at is null from @tenant_endpoints w where w.id = f.endpoint_id) is not true
+           (select (w.failures >= 10 or w.paced_until > statement_timestamp() - interval '1 minute') and w.disabled_at is null
+              from @tenant_endpoints w where w.id = f.endpoint_id) is not true
            and not exists (
                select from (select e.claim_token from @webhook_deliveries e
                              where e.endpoint_id = f.endpoint_id and ` + pendingOfEndpointSQL + ` and e.next_attempt_at > statement_timestamp()

@@ -2,7 +2,7 @@ package store
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"strings"
 	"time"
 
@@ -19,6 +19,9 @@ import (
 
 // deliveryIDSQL derives a delivery's ID, so that the primary key prevents duplicates. It keeps the event ID's time prefix.
 const deliveryIDSQL = `encode(substr(uuid_send({event}), 1, 6) || substr(sha256(uuid_send({event}) || uuid_send({endpoint}::uuid)), 1, 10), 'hex')::uuid`
+
+// deliveryIDsSQL adds the ID that try_send_webhook derives from an event ID of version 8.
+var deliveryIDsSQL = deliveryIDSQL + ", " + strings.Replace(deliveryIDSQL, "{endpoint}::uuid)", "{endpoint}::uuid) || decode('01', 'hex')", 1)
 
 // subscribersSQL joins the endpoints w that receive the event v.
 const subscribersSQL = `
@@ -79,17 +82,6 @@ func (s *Store) queueFanOut(b *pgx.Batch, sent []Sent, ended []Ended) {
 	b.Queue(s.sql(fanOutRecordedSQL), uuids(ids))
 }
 
-var testDeliverySQL = register(`
-insert into @webhook_deliveries (id, event_id, endpoint_id, created_at, next_attempt_at, topic, key, body)
-values ({id}, $1::uuid, $2::text, $3, $3, $4, '', $5)`, "{id}", deliveryIDSQL, "{event}", "$1::uuid", "{endpoint}", "$2::text")
-
-// InsertTestDelivery queues a test event for one endpoint.
-func (s *Store) InsertTestDelivery(ctx context.Context, q Querier, endpoint *TenantEndpoint, id uuid.UUID, topic string) error {
-	body := fmt.Appendf(nil, `{"eventId":"%s","type":"%s","timestamp":"%s"}`, id, topic, eventTimestamp(endpoint.ReadAt))
-	_, err := q.Exec(ctx, s.sql(testDeliverySQL), pgUUID(id), endpoint.ID, endpoint.ReadAt, topic, body)
-	return err
-}
-
 var fanOutEventsSQL = register(`
 with matched as materialized (
     select v.*, w.id as endpoint_id from `+hashedEventsSQL+` v{subscribers}
@@ -124,23 +116,21 @@ delete from @webhook_deliveries e
    and not exists (select from @tenant_endpoints w where w.id = e.endpoint_id and w.tenant <> $2::text)`)
 
 // webhook_deliveries is a second outbox, for tenants' endpoints. Its claims end by the same statements as those of
-// outbox_events, with other table names.
+// outbox_events, with other table names and a log of attempts.
 var deliveryStatements = func() map[statement]statement {
 	shared := []statement{
 		renewEventsSQL,
-		eventFailedSQL,
-		eventReleasedSQL,
 		releaseOrphanedEventsSQL,
 		eventBacklogsSQL,
 		resumeEventsSQL,
 		resumeProbeEventSQL,
-		publishedSQL,
 		reportEndpointSQL,
+		takePacingLeasesSQL,
 	}
 
 	all := map[statement]statement{}
-	for _, st := range shared {
-		all[st] = register(registry[st],
+	add := func(st statement, text string) {
+		all[st] = register(text,
 			"@outbox_events", "@webhook_deliveries",
 			"@webhook_endpoints", "@tenant_endpoints",
 			"order by w.name, w.target", "order by w.id",
@@ -148,12 +138,22 @@ var deliveryStatements = func() map[statement]statement {
 			"d.name", "d.id",
 		)
 	}
+
+	for _, st := range shared {
+		add(st, registry[st])
+	}
+	add(eventFailedSQL, withLog(eventFailedTemplate, len(eventFailedColumns)+1, ""))
+
+	// The 410 that disables an endpoint is a release, and has an error to show.
+	add(eventReleasedSQL, withLog(eventReleasedTemplate, 7, `, last_error = coalesce(split_part(attempt, chr(10), 2), e.last_error)`))
 	return all
 }()
 
-// UseDeliveries points RenewEvents, RecordEvents, ReleaseOrphanedEvents, EventBacklogs, ResumeEvents and ReportEndpoint at tenants'
-// deliveries and endpoints. Call it before the store is used.
+// UseDeliveries points RenewEvents, RecordEvents, ReleaseOrphanedEvents, EventBacklogs, ResumeEvents, ReportEndpoint and
+// TakePacingLeases at tenants' deliveries and endpoints. Call it before the store is used.
 func (s *Store) UseDeliveries() { s.variants = deliveryStatements }
+
+func (s *Store) usesDeliveries() bool { return s.variants != nil }
 
 // The states of a webhook delivery, as deliveryStateSQL computes them.
 const (
@@ -179,12 +179,16 @@ type DeliveryFilter struct {
 	Before   Cursor    // exclusive bound on the creation time and event ID
 	EventID  uuid.UUID // optional
 	Limit    int
+
+	ExceptTopics []string
 }
 
-const selectDeliveriesSQL = `
-select e.id, e.event_id, e.job_id, e.topic, {state}, e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''),
+const deliveryColumnsSQL = `e.id, e.event_id, e.job_id, e.topic, {state}, e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''),
        e.created_at, case when e.claim_token is null and e.deferred_for is null and {state} = 0 then nullif(e.next_attempt_at, 'infinity') end,
-       coalesce(e.published_at, e.parked_at)
+       coalesce(e.published_at, e.parked_at), ` + lastAttemptSQL
+
+const selectDeliveriesSQL = `
+select ` + deliveryColumnsSQL + `
   from @webhook_deliveries e`
 
 // Merges one index range for each state, so that a rare state needs no long scan.
@@ -193,12 +197,14 @@ select d.* from unnest($2::int[]) as s(state)
  cross join lateral ({select}
      where e.endpoint_id = $1 and {state} = s.state
        and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid)
+       and e.topic <> all(coalesce($7::text[], array[]::text[]))
      order by e.created_at desc, e.event_id desc limit $6) d
  order by d.created_at desc, d.event_id desc limit $6`, "{select}", selectDeliveriesSQL, "{state}", deliveryStateSQL)
 
 var loggedDeliverySQL = register(selectDeliveriesSQL+`
- where e.id = {id} and {state} + 0 = any($2::int[]) and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid)`,
-	"{id}", deliveryIDSQL, "{event}", "$6::uuid", "{endpoint}", "$1::text", "{state}", deliveryStateSQL)
+ where e.id = any(array[{ids}]) and {state} + 0 = any($2::int[]) and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid)
+   and e.topic <> all(coalesce($7::text[], array[]::text[]))`,
+	"{ids}", deliveryIDsSQL, "{event}", "$6::uuid", "{endpoint}", "$1::text", "{state}", deliveryStateSQL)
 
 // DeliveryLog returns the matching deliveries, newest first.
 func (s *Store) DeliveryLog(ctx context.Context, q Querier, filter DeliveryFilter) ([]notifyqtype.WebhookDelivery, error) {
@@ -210,32 +216,105 @@ func (s *Store) DeliveryLog(ctx context.Context, q Querier, filter DeliveryFilte
 	} else {
 		args = append(args, filter.Limit)
 	}
+	args = append(args, filter.ExceptTopics)
 
 	return collect(ctx, q, s.sql(st), args, func(row pgx.CollectableRow) (notifyqtype.WebhookDelivery, error) {
-		var delivery notifyqtype.WebhookDelivery
-		var job pgtype.UUID
-		var state int32
-		err := row.Scan(
-			&delivery.ID,
-			&delivery.EventID,
-			&job,
-			&delivery.Topic,
-			&state,
-			&delivery.Failures,
-			&delivery.ParkedReason,
-			&delivery.LastError,
-			timeScanner{&delivery.CreatedAt},
-			timeScanner{&delivery.NextAttemptAt},
-			timeScanner{&delivery.FinishedAt},
-		)
-		if err != nil {
-			return notifyqtype.WebhookDelivery{}, err
-		}
-
-		delivery.JobID = job.Bytes
-		delivery.State = DeliveryStates[state]
-		return delivery, nil
+		return scanLoggedDelivery(row)
 	})
+}
+
+// scanLoggedDelivery reads deliveryColumnsSQL, and any further columns into more.
+func scanLoggedDelivery(row pgx.Row, more ...any) (notifyqtype.WebhookDelivery, error) {
+	var delivery notifyqtype.WebhookDelivery
+	var job pgtype.UUID
+	var state int32
+	var lastAttempt string
+	targets := []any{
+		&delivery.ID,
+		&delivery.EventID,
+		&job,
+		&delivery.Topic,
+		&state,
+		&delivery.Failures,
+		&delivery.ParkedReason,
+		&delivery.LastError,
+		timeScanner{&delivery.CreatedAt},
+		timeScanner{&delivery.NextAttemptAt},
+		timeScanner{&delivery.FinishedAt},
+		&lastAttempt,
+	}
+	if err := row.Scan(append(targets, more...)...); err != nil {
+		return notifyqtype.WebhookDelivery{}, err
+	}
+
+	delivery.JobID = job.Bytes
+	delivery.State = DeliveryStates[state]
+
+	// 0.9.0 logs no attempts, and keeps the last error when it publishes.
+	published := state == DeliveryPublished
+	if published {
+		delivery.LastError = ""
+	}
+	if lastAttempt == "" {
+		return delivery, nil
+	}
+
+	last, err := decodeAttempt(lastAttempt)
+	if err != nil {
+		return notifyqtype.WebhookDelivery{}, err
+	}
+	if !published || last.Error == "" {
+		delivery.LastStatus = last.Status
+	}
+	return delivery, nil
+}
+
+var deliverySQL = register(`
+select `+deliveryColumnsSQL+`,
+       e.attempts, e.body, coalesce(e.status, 0), coalesce(e.attempt_count, 0),
+       coalesce(e.channel, ''), coalesce(e.idempotency_key, ''), coalesce(e.group_name, ''), coalesce(e.category, ''),
+       coalesce(e.user_id, ''), coalesce(e.reason, '')
+  from @webhook_deliveries e
+ where e.id = any(array[{ids}])`, "{ids}", deliveryIDsSQL, "{event}", "$1::uuid", "{endpoint}", "$2::text", "{state}", deliveryStateSQL)
+
+// Delivery returns an event's delivery to an endpoint, with its body and attempts. It returns nil if there is none.
+func (s *Store) Delivery(ctx context.Context, q Querier, to *TenantEndpoint, event uuid.UUID) (*notifyqtype.WebhookDelivery, error) {
+	var attempts []string
+	var body []byte
+	var status, jobAttempts int16
+	var details EventDetails
+	delivery, err := scanLoggedDelivery(q.QueryRow(ctx, s.sql(deliverySQL), pgUUID(event), to.ID),
+		&attempts,
+		&body,
+		&status,
+		&jobAttempts,
+		&details.Channel,
+		&details.IdempotencyKey,
+		&details.Group,
+		&details.Category,
+		&details.User,
+		&details.Reason,
+	)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	if status != 0 { // see scanDelivery
+		body = eventBody(event, delivery.JobID, status, jobAttempts, delivery.CreatedAt)
+	}
+	delivery.Body = RequestBody(to, delivery.Topic, body, details)
+
+	for _, stored := range attempts {
+		attempt, err := decodeAttempt(stored)
+		if err != nil {
+			return nil, err
+		}
+		delivery.Attempts = append(delivery.Attempts, attempt)
+	}
+	return &delivery, nil
 }
 
 var replayDeliveriesSQL = register(`
@@ -244,7 +323,7 @@ with mine as materialized (
 )
 update @webhook_deliveries e
    set published_at = null, parked_at = null, parked_reason = null, endpoint = null, deferred_for = null, failure_count = 0,
-       next_attempt_at = statement_timestamp()
+       throttle_count = null, next_attempt_at = statement_timestamp()
   from mine where e.id = any(array[mine.id])`)
 
 // ReplayDeliveries makes deliveries due with a new retry budget, unless they are in flight, and returns their number.
@@ -276,62 +355,4 @@ func (s *Store) PruneDeliveries(
 	ctx context.Context, pool *pgxpool.Pool, from time.Time, keep time.Duration, limit int,
 ) (deleted int, last time.Time, err error) {
 	return pruneFrom(ctx, pool, s.sql(pruneDeliveriesSQL), from, keep, limit)
-}
-
-// SecretUnreadable is the last error of a delivery whose endpoint's secret a worker could not decrypt. It is stored, and is
-// part of the predicate of webhook_deliveries_unreadable, so it must not change.
-const SecretUnreadable = "not_sent: no encryption key of the worker decrypts the signing secret"
-
-const unreadableSQL = `e.last_error = '` + SecretUnreadable + `' and num_nonnulls(e.published_at, e.parked_at) = 0`
-
-// UnreadableEndpoint is an endpoint with pending deliveries whose last error is SecretUnreadable.
-type UnreadableEndpoint struct {
-	Tenant     string
-	Name       string
-	Deliveries int
-	Since      time.Time
-}
-
-var unreadableEndpointsSQL = register(`
-with waiting as materialized (
-    select e.endpoint_id, e.created_at from @webhook_deliveries e
-     where ` + unreadableSQL + `
-       and ($1::text is null or e.endpoint_id = any(array(select w.id from @tenant_endpoints w where w.tenant = $1)))
-     order by e.endpoint_id, e.created_at limit 10000
-)
-select w.tenant, w.name, d.deliveries, d.since
-  from (select endpoint_id, count(*) as deliveries, min(created_at) as since from waiting group by endpoint_id) d
- cross join lateral (select w.tenant, w.name from @tenant_endpoints w where w.id = d.endpoint_id offset 0) w
- order by w.tenant, w.name limit 20`)
-
-// UnreadableEndpoints examines up to 10,000 deliveries and returns up to 20 endpoints. tenant may be nil.
-func (s *Store) UnreadableEndpoints(ctx context.Context, pool *pgxpool.Pool, tenant *string) ([]UnreadableEndpoint, error) {
-	var all []UnreadableEndpoint
-	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		queueForEachRow(b, s.sql(unreadableEndpointsSQL), []any{tenant}, func(row pgx.CollectableRow) error {
-			var e UnreadableEndpoint
-			if err := row.Scan(&e.Tenant, &e.Name, &e.Deliveries, timeScanner{&e.Since}); err != nil {
-				return err
-			}
-
-			all = append(all, e)
-			return nil
-		})
-	})
-	return all, err
-}
-
-var retryUnreadableSQL = register(`
-with mine as materialized (
-    select e.id from @webhook_deliveries e
-     where ` + unreadableSQL + ` and $1::text in ('', e.endpoint_id) and e.claim_token is null and e.deferred_for is null
-     order by e.endpoint_id, e.created_at limit 1000 for update skip locked
-)
-update @webhook_deliveries e set next_attempt_at = statement_timestamp() from mine where e.id = any(array[mine.id])`)
-
-// RetryUnreadable ends the backoff of up to 1,000 deliveries that wait for a readable secret. An empty endpoint ID selects
-// all endpoints.
-func (s *Store) RetryUnreadable(ctx context.Context, q Querier, endpoint string) error {
-	_, err := q.Exec(ctx, s.sql(retryUnreadableSQL), endpoint)
-	return err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -102,6 +103,10 @@ type EndpointReport struct {
 	DisableAfter time.Duration // duration of continuous failure; 0 means never
 }
 
+func (r *EndpointReport) args() []any {
+	return []any{r.Name, r.Target, r.Succeeded, r.Failures, micros(r.FailingFor), r.Gone, micros(r.DisableAfter)}
+}
+
 // Several relays update this row, so the statement decides whether to disable the endpoint, using the database's clock.
 // A disabled endpoint is not modified until an operator enables it.
 var reportEndpointSQL = register(`
@@ -128,16 +133,7 @@ const failingTooLong = `(not $3::boolean and $4::bigint > 0 and $7::bigint > 0
 func (s *Store) ReportEndpoint(ctx context.Context, pool *pgxpool.Pool, report EndpointReport) (endpoint Endpoint, found bool, err error) {
 	var rows []Endpoint
 	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		args := []any{
-			report.Name,
-			report.Target,
-			report.Succeeded,
-			report.Failures,
-			micros(report.FailingFor),
-			report.Gone,
-			micros(report.DisableAfter),
-		}
-		b.Queue(s.sql(reportEndpointSQL), args...).Query(collectInto(&rows, scanEndpoint))
+		b.Queue(s.sql(reportEndpointSQL), report.args()...).Query(collectInto(&rows, scanEndpoint))
 	})
 	if err != nil {
 		return Endpoint{}, false, err
@@ -147,6 +143,54 @@ func (s *Store) ReportEndpoint(ctx context.Context, pool *pgxpool.Pool, report E
 	}
 
 	return rows[0], true, nil
+}
+
+// PacingLease lets one relay send to an endpoint that answers 429, while the others wait; see internal/relay/throttle.go.
+type PacingLease struct {
+	EndpointKey
+	Length time.Duration // from now
+	Held   bool          // by the caller
+}
+
+// It skips locked rows, so it needs no lock order.
+var takePacingLeasesSQL = register(`
+with found as materialized (
+    select k.name, k.target, l.paced_until, (l.paced_by = $1::uuid or l.paced_until < statement_timestamp()) is not false as free,
+           statement_timestamp() + k.length * interval '1 microsecond' as wanted_until
+      from unnest($2::text[], $3::text[], $4::bigint[]) as k(name, target, length)
+     cross join lateral (
+         select w.paced_by, w.paced_until from @webhook_endpoints w where w.name = k.name and w.target = k.target for update skip locked) l
+), taken as (
+    update @webhook_endpoints w set paced_by = $1::uuid, paced_until = f.wanted_until
+      from found f where f.free and w.name = any(array[f.name]) and w.target = f.target
+)
+select f.name, f.target, f.free,
+       (extract(epoch from case when f.free then f.wanted_until else f.paced_until end - statement_timestamp()) * 1000000)::bigint
+  from found f`)
+
+// TakePacingLeases takes or renews the wanted leases that no other relay holds. It returns the current leases, except those of
+// endpoints that are locked or deleted.
+func (s *Store) TakePacingLeases(ctx context.Context, pool *pgxpool.Pool, relay uuid.UUID, wanted []PacingLease) ([]PacingLease, error) {
+	names := column(wanted, func(l *PacingLease) pgtype.Text { return text(l.Name) })
+	targets := column(wanted, func(l *PacingLease) pgtype.Text { return text(l.Target) })
+	lengths := column(wanted, func(l *PacingLease) pgtype.Int8 { return pgInt8(micros(l.Length)) })
+
+	var leases []PacingLease
+	err := poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(takePacingLeasesSQL), pgUUID(relay), names, targets, lengths).Query(collectInto(&leases, scanPacingLease))
+	})
+	return leases, err
+}
+
+func scanPacingLease(row pgx.CollectableRow) (PacingLease, error) {
+	var lease PacingLease
+	var length int64
+	if err := row.Scan(&lease.Name, &lease.Target, &lease.Held, &length); err != nil {
+		return PacingLease{}, err
+	}
+
+	lease.Length = fromMicros(length)
+	return lease, nil
 }
 
 // The start of the missed period is kept until its events are redriven, so that enabling can be retried after an error.

@@ -90,7 +90,7 @@ func newEventErasure(events, deliveries string) eventErasure {
 update @outbox_events e {set}
  where {which} and ($2::text is null or e.tenant = $2) and ($3::text is null or e.channel = $3)`, "{set}", set, "{which}", events),
 		deliveries: register(`
-update @webhook_deliveries e {set}, last_error = null
+update @webhook_deliveries e {set}, last_error = null, attempts = `+erasedAttemptsSQL+`
  where {which} and ($3::text is null or e.channel = $3)
    and not exists (select from @tenant_endpoints w where w.id = e.endpoint_id and w.tenant <> $2::text)`, "{set}", set, "{which}", deliveries),
 	}

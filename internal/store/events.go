@@ -6,12 +6,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // A job event stores no redundant data: its ID derives from the job and its body from the row. Computing both in Go
@@ -145,6 +148,7 @@ type ClaimedEvent struct {
 	ClaimedAt time.Time
 	Due       Cursor
 	Failures  int32
+	Throttles int16            // the 429s that used no attempt
 	Delivery  *ClaimedDelivery // set by ClaimDeliveries
 
 	own bool // notifyq wrote it
@@ -177,7 +181,7 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
-          coalesce(e.reason, ''), e.headers, e.order_key, f.own`
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own, coalesce(e.throttle_count, 0)`
 
 const dueEventsTemplate = `
     select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size,
@@ -275,6 +279,7 @@ func scanEvent(row pgx.CollectableRow) (ClaimedEvent, error) {
 		&event.Headers,
 		&orderKey,
 		&event.own,
+		&event.Throttles,
 	)
 	if err != nil {
 		return ClaimedEvent{}, err
@@ -325,7 +330,10 @@ type EventFailed struct {
 	Error     string
 	Parked    string
 	Endpoint  string
-	Uncounted bool // it was not sent this time
+	Uncounted bool // it uses no attempt
+	Throttled bool // it counts among the event's Throttles instead
+
+	Attempt *notifyqtype.WebhookAttempt // only for a delivery that was sent
 }
 
 // EventReleased is a claim released without a failure. A disabled endpoint parks the event until it is enabled;
@@ -338,12 +346,15 @@ type EventReleased struct {
 
 	// DeferredFor, if set, names the endpoint for which ResumeEvents can end the delay early.
 	DeferredFor string
+
+	Attempt *notifyqtype.WebhookAttempt // only for a delivery that was sent
 }
 
 // EventBatch holds the outcomes to record in one transaction. IDs must be distinct.
 type EventBatch struct {
 	Published Claims
-	Forwarded Claims // published requests, which are deleted
+	Forwarded Claims      // published requests, which are deleted
+	Delivered []Delivered // published deliveries of tenants
 	Failed    []EventFailed
 	Released  []EventReleased
 
@@ -359,19 +370,25 @@ update @outbox_events e
  where e.id = any(array[p.id]) and e.claim_token = p.token
 returning e.id`)
 
-var eventFailedSQL = register(`
+var (
+	eventFailedSQL   = register(eventFailedTemplate, withoutLog...)
+	eventReleasedSQL = register(eventReleasedTemplate, withoutLog...)
+)
+
+var eventFailedTemplate = strings.NewReplacer(eventFailedColumns.placeholders(1)...).Replace(`
 update @outbox_events e
    set failure_count = e.failure_count + (not f.uncounted)::int, last_error = coalesce(f.error, e.last_error), claim_token = null, locked_by = null,
-       next_attempt_at = f.due, parked_at = f.parked_at, parked_reason = f.parked, endpoint = case when f.parked is not null then f.endpoint end
+       throttle_count = case when f.throttled then coalesce(e.throttle_count, 0) + 1 else e.throttle_count end,
+       next_attempt_at = f.due, parked_at = f.parked_at, parked_reason = f.parked, endpoint = case when f.parked is not null then f.endpoint end{log}
   from (select f.*, statement_timestamp() + f.delay * interval '1 microsecond' as due,
                case when f.parked is not null then statement_timestamp() end as parked_at
-          from unnest({arrays}) as f({columns}) offset 0) f
+          from unnest({arrays}{attempts}) as f({columns}{attempt}) offset 0) f
  where e.id = any(array[f.id]) and e.claim_token = f.token
-returning e.id`, eventFailedColumns.placeholders(1)...)
+returning e.id`)
 
 // Parking an event and enabling its endpoint both lock the endpoint's row first. Otherwise an event could be parked
 // just after the missed events were redriven, and stay parked.
-var eventReleasedSQL = register(`
+const eventReleasedTemplate = `
 with disabled as materialized (
     select w.name, w.target from @webhook_endpoints w
      where (w.name, w.target) in (select k.name, k.target from unnest($4::text[], $5::text[]) as k(name, target))
@@ -380,20 +397,21 @@ with disabled as materialized (
 )
 update @outbox_events e
    set claim_token = null, locked_by = null, next_attempt_at = r.due, parked_at = case when r.off is not null then r.now end,
-       parked_reason = case when r.off is not null then 'disabled' end, endpoint = r.off, deferred_for = r.deferred_for
-  from (select r.id, r.token, r.deferred_for, statement_timestamp() as now, statement_timestamp() + r.delay * interval '1 microsecond' as due,
+       parked_reason = case when r.off is not null then 'disabled' end, endpoint = r.off, deferred_for = r.deferred_for{log}
+  from (select r.id, r.token, r.deferred_for{attempt}, statement_timestamp() as now, statement_timestamp() + r.delay * interval '1 microsecond' as due,
                (select d.name from disabled d where d.name = r.endpoint and d.target = r.target) as off
-          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[])
-               as r(id, token, delay, endpoint, target, deferred_for) offset 0) r
+          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[]{attempts})
+               as r(id, token, delay, endpoint, target, deferred_for{attempt}) offset 0) r
  where e.id = any(array[r.id]) and e.claim_token = r.token
-returning e.id`)
+returning e.id`
 
 // RecordEvents writes a batch in one transaction and returns the ids whose claims were still held.
 func (s *Store) RecordEvents(ctx context.Context, pool *pgxpool.Pool, batch *EventBatch) ([]uuid.UUID, error) {
+	slices.SortFunc(batch.Delivered, func(a, b Delivered) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	slices.SortFunc(batch.Failed, func(a, b EventFailed) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	slices.SortFunc(batch.Released, func(a, b EventReleased) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 
-	done := make([]uuid.UUID, 0, batch.Published.Len()+len(batch.Failed)+len(batch.Released))
+	done := make([]uuid.UUID, 0, batch.Published.Len()+len(batch.Delivered)+len(batch.Failed)+len(batch.Released))
 	err := poolRecord(ctx, pool, func(b *pgx.Batch) {
 		if len(batch.Runs) > 0 {
 			b.Queue(s.sql(endRunsSQL), endRunsArgs(batch.Runs)...)
@@ -401,16 +419,19 @@ func (s *Store) RecordEvents(ctx context.Context, pool *pgxpool.Pool, batch *Eve
 
 		// Releases come next, because they lock endpoints.
 		if len(batch.Released) > 0 {
-			b.Queue(s.sql(eventReleasedSQL), releasedArgs(batch.Released)...).Query(collectIDs(&done))
+			b.Queue(s.sql(eventReleasedSQL), s.releasedArgs(batch.Released)...).Query(collectIDs(&done))
 		}
 		if batch.Published.Len() > 0 {
 			b.Queue(s.sql(publishedSQL), batch.Published.args()...).Query(collectIDs(&done))
+		}
+		if len(batch.Delivered) > 0 {
+			b.Queue(s.sql(deliveredSQL), deliveredColumns.args(batch.Delivered)...).Query(collectIDs(&done))
 		}
 		if batch.Forwarded.Len() > 0 {
 			b.Queue(s.sql(deleteForwardedSQL), batch.Forwarded.args()...).Query(collectIDs(&done))
 		}
 		if len(batch.Failed) > 0 {
-			b.Queue(s.sql(eventFailedSQL), failedArgs(batch.Failed)...).Query(collectIDs(&done))
+			b.Queue(s.sql(eventFailedSQL), s.failedArgs(batch.Failed)...).Query(collectIDs(&done))
 		}
 	})
 	if err != nil {
@@ -428,12 +449,19 @@ var eventFailedColumns = columns[EventFailed]{
 	{"parked", "text", perItem(func(f *EventFailed) pgtype.Text { return optionalText(f.Parked) })},
 	{"endpoint", "text", perItem(func(f *EventFailed) pgtype.Text { return optionalText(f.Endpoint) })},
 	{"uncounted", "boolean", perItem(func(f *EventFailed) pgtype.Bool { return boolean(f.Uncounted) })},
+	{"throttled", "boolean", perItem(func(f *EventFailed) pgtype.Bool { return boolean(f.Throttled) })},
 }
 
-func failedArgs(all []EventFailed) []any { return eventFailedColumns.args(all) }
+func (s *Store) failedArgs(all []EventFailed) []any {
+	args := eventFailedColumns.args(all)
+	if s.usesDeliveries() {
+		args = append(args, column(all, func(f *EventFailed) pgtype.Text { return encodeAttempt(f.Attempt) }))
+	}
+	return args
+}
 
-func releasedArgs(all []EventReleased) []any {
-	return []any{
+func (s *Store) releasedArgs(all []EventReleased) []any {
+	args := []any{
 		column(all, func(r *EventReleased) pgtype.UUID { return pgUUID(r.ID) }),
 		column(all, func(r *EventReleased) pgtype.UUID { return pgUUID(r.Token) }),
 		column(all, func(r *EventReleased) pgtype.Int8 { return pgInt8(micros(r.Delay)) }),
@@ -441,6 +469,10 @@ func releasedArgs(all []EventReleased) []any {
 		column(all, func(r *EventReleased) pgtype.Text { return text(r.Disabled.Target) }),
 		column(all, func(r *EventReleased) pgtype.Text { return optionalText(r.DeferredFor) }),
 	}
+	if s.usesDeliveries() {
+		args = append(args, column(all, func(r *EventReleased) pgtype.Text { return encodeAttempt(r.Attempt) }))
+	}
+	return args
 }
 
 // Claimed events have no index, but a claim sets the due time to the lease expiry, so recent claims form an index

@@ -159,7 +159,7 @@ with chosen as materialized (
       from chosen c cross join pace
 ), back as (
     update @outbox_events e
-       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, next_attempt_at = p.due
+       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, throttle_count = null, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
     returning e.id
 ), operation as (

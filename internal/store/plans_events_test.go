@@ -41,8 +41,8 @@ func (p *planTables) eventPlans() map[string]planned {
 		"renew":     {sql: p.store.sql(renewEventsSQL), args: append(claims.args(), micros(time.Minute)), reads: key},
 		"published": {sql: p.store.sql(publishedSQL), args: claims.args(), reads: key},
 		"forwarded": {sql: p.store.sql(deleteForwardedSQL), args: claims.args(), reads: key},
-		"failed":    {sql: p.store.sql(eventFailedSQL), args: failedArgs(p.failedEvents()), reads: key},
-		"released":  {sql: p.store.sql(eventReleasedSQL), args: releasedArgs(p.releasedEvents()), reads: append(key, "webhook_endpoints_pkey")},
+		"failed":    {sql: p.store.sql(eventFailedSQL), args: p.store.failedArgs(p.failedEvents()), reads: key},
+		"released":  {sql: p.store.sql(eventReleasedSQL), args: p.store.releasedArgs(p.releasedEvents()), reads: append(key, "webhook_endpoints_pkey")},
 		"list": {
 			sql: p.store.sql(parkedSQL), args: []any{pgUUID(uuid.Nil), planBatch}, walks: true,
 			reads: parked, bounds: map[string]string{parked[0]: "id > "},

@@ -77,32 +77,41 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 	p.fakeClaims()
 	p.store.UseDeliveries()
 	const key, due, deferred, log = "webhook_deliveries_pkey", "webhook_deliveries_due", "webhook_deliveries_deferred", "webhook_deliveries_log"
-	const ofEndpoint = "webhook_deliveries_endpoint_due"
+	const ofEndpoint, tests = "webhook_deliveries_endpoint_due", "webhook_deliveries_tests"
 	const byID, byName = "tenant_endpoints_pkey", "tenant_endpoints_name"
 	endpoint := anID.String()
 	id := pgUUID(anID)
 	claim := deliveryLaneColumns.args([]DeliveryLane{
 		{Endpoint: endpoint, Limit: 30, Newest: 5},
 		{Endpoint: endpoint, Limit: 1, Newest: 1, Probe: ProbeAny},
-	}, 1<<20, 1<<20, id, "w", 1)
+	}, 1<<10, id, "w", 1)
 	ids := uuids(p.ids())
 	start := cursorTime(Cursor{})
 	_, forms := p.store.formsQuery(nil, []string{"a"}, []string{" "}, true, 0)
 	plans := map[string]planned{
-		"claim":            {sql: p.store.sql(claimDeliveriesSQL), args: claim, reads: []string{ofEndpoint, key}, sorts: 1},
-		"search":           {sql: p.store.sql(dueEndpointsSQL), args: []any{start, planBatch}, reads: []string{due, ofEndpoint, byID}},
-		"endpoints":        {sql: p.store.sql(tenantEndpointsByIDSQL), args: []any{[]string{endpoint}}, reads: []string{byID}},
-		"fan out":          {sql: p.store.sql(fanOutRecordedSQL), args: []any{ids}, reads: []string{"notification_outcomes_pkey", "notifications_pkey", byName}},
-		"log":              {sql: p.store.sql(deliveryLogSQL), args: []any{endpoint, []int32{0, 2}, start, time.Now(), id, 50}, reads: []string{log}, sorts: 1},
-		"lag":              {sql: p.store.sql(deliveryLagSQL), reads: []string{due, ofEndpoint, byID}},
-		"unreadable":       {sql: p.store.sql(unreadableEndpointsSQL), args: []any{"1"}, reads: []string{"webhook_deliveries_unreadable", byName, byID}, sorts: 1},
-		"retry unreadable": {sql: p.store.sql(retryUnreadableSQL), args: []any{""}, reads: []string{"webhook_deliveries_unreadable", key}},
-		"forms":            {sql: p.store.sql(deliveryFormsSQL), args: forms, reads: []string{"webhook_deliveries_recipient"}},
-		"one":              {sql: p.store.sql(loggedDeliverySQL), args: []any{endpoint, []int32{0, 2}, start, time.Now(), id, id}, reads: []string{key}},
-		"replay":           {sql: p.store.sql(replayDeliveriesSQL), args: []any{ids}, reads: []string{key}},
-		"delete":           {sql: p.store.sql(deleteDeliveriesSQL), args: []any{"none", planBatch}, reads: []string{log, key}},
-		"delete orphans":   {sql: p.store.sql(deleteOrphanedDeliveriesSQL), args: []any{ids, id}, reads: []string{key, byID}},
-		"prune":            {sql: p.store.sql(pruneDeliveriesSQL), args: []any{start, 1, planBatch}, reads: []string{"webhook_deliveries_ended", key}},
+		"claim":              {sql: p.store.sql(claimDeliveriesSQL), args: claim, reads: []string{ofEndpoint, key}, sorts: 1},
+		"search":             {sql: p.store.sql(dueEndpointsSQL), args: []any{start, planBatch}, reads: []string{due, ofEndpoint, byID}},
+		"endpoints":          {sql: p.store.sql(tenantEndpointsByIDSQL), args: []any{[]string{endpoint}}, reads: []string{byID}},
+		"fan out":            {sql: p.store.sql(fanOutRecordedSQL), args: []any{ids}, reads: []string{"notification_outcomes_pkey", "notifications_pkey", byName}},
+		"log":                {sql: p.store.sql(deliveryLogSQL), args: []any{endpoint, []int32{0, 2}, start, time.Now(), id, 50, nil}, reads: []string{log}, sorts: 1},
+		"delivery":           {sql: p.store.sql(deliverySQL), args: []any{id, endpoint}, reads: []string{key}},
+		"delivered":          {sql: p.store.sql(deliveredSQL), args: deliveredColumns.args([]Delivered{{ID: anID}}), reads: []string{key}},
+		"count tests":        {sql: p.store.sql(pendingTestsSQL), args: []any{endpoint}, reads: []string{tests}},
+		"search tests":       {sql: p.store.sql(testedEndpointsSQL), args: []any{planBatch}, reads: []string{tests}},
+		"claim tests":        {sql: p.store.sql(claimTestsSQL), args: []any{[]string{endpoint}, id, "w", 1, planBatch}, reads: []string{tests, key}},
+		"pending topic":      {sql: p.store.sql(hasPendingDeliverySQL), args: []any{endpoint, []string{"a"}}, reads: []string{log}, most: 1000},
+		"lag":                {sql: p.store.sql(deliveryLagSQL), reads: []string{due, ofEndpoint, byID}},
+		"skipped":            {sql: p.store.sql(skippedEndpointsSQL), args: []any{"1"}, reads: []string{"webhook_deliveries_skipped", byName, byID}, sorts: 1},
+		"retry skipped":      {sql: p.store.sql(retrySkippedSQL), args: []any{""}, reads: []string{"webhook_deliveries_skipped", key}},
+		"forms":              {sql: p.store.sql(deliveryFormsSQL), args: forms, reads: []string{"webhook_deliveries_recipient"}},
+		"one":                {sql: p.store.sql(loggedDeliverySQL), args: []any{endpoint, []int32{0, 2}, start, time.Now(), id, id, nil}, reads: []string{key}},
+		"replay":             {sql: p.store.sql(replayDeliveriesSQL), args: []any{ids}, reads: []string{key}},
+		"delete":             {sql: p.store.sql(deleteDeliveriesSQL), args: []any{"none", planBatch}, reads: []string{log, key}},
+		"delete orphans":     {sql: p.store.sql(deleteOrphanedDeliveriesSQL), args: []any{ids, id}, reads: []string{key, byID}},
+		"prune":              {sql: p.store.sql(pruneDeliveriesSQL), args: []any{start, 1, planBatch}, reads: []string{"webhook_deliveries_ended", key}},
+		"pacing leases":      {sql: p.store.sql(takePacingLeasesSQL), args: []any{id, []string{endpoint}, []string{""}, []int64{1}}, reads: []string{byID}},
+		"lock enabled":       {sql: p.store.sql(lockEnabledEndpointSQL), args: []any{endpoint}, reads: []string{byID}},
+		"disabled endpoints": {sql: p.store.sql(disabledEndpointsSQL), args: []any{1, 3}, reads: []string{"tenant_endpoints_given_up"}},
 		"failing endpoints": {
 			sql: p.store.sql(failingTenantEndpointsSQL), args: []any{3, 5}, free: true,
 			reads: []string{"Seq Scan on tenant_endpoints"}, sorts: 1, most: 1000,
@@ -121,7 +130,7 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 	}
 	for name, reads := range map[string][]string{
 		"backlogs": {deferred}, "resume": {deferred, key}, "resume probe": {deferred, key}, "release orphans": {due, key},
-		"renew": {key}, "published": {key}, "failed": {key}, "released": {key, byID},
+		"renew": {key}, "failed": {key}, "released": {key, byID},
 	} {
 		shared := p.eventPlans()[name]
 		plans[name] = planned{sql: shared.sql, args: shared.args, reads: reads, sorts: shared.sorts}

@@ -160,20 +160,20 @@ select r.settings::text, bool_or(r.running and r.started_at <= statement_timesta
 
 // RecentProcesses includes processes that are draining, have just stopped, or were killed at an unknown time.
 func (s *Store) RecentProcesses(ctx context.Context, pool *pgxpool.Pool) ([]RecentProcess, error) {
-	scan := func(row pgx.CollectableRow) (RecentProcess, error) {
-		var p RecentProcess
-		var settings pgtype.Text
-		if err := row.Scan(&settings, &p.RanThroughout); err != nil {
-			return RecentProcess{}, err
-		}
-
-		p.Settings = parseSettings(settings)
-		return p, nil
-	}
-
 	var all []RecentProcess
 	err := pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
-		b.Queue(s.sql(recentProcessesSQL)).Query(collectInto(&all, scan))
+		b.Queue(s.sql(recentProcessesSQL)).Query(collectInto(&all, scanRecentProcess))
 	})
 	return all, err
+}
+
+func scanRecentProcess(row pgx.CollectableRow) (RecentProcess, error) {
+	var p RecentProcess
+	var settings pgtype.Text
+	if err := row.Scan(&settings, &p.RanThroughout); err != nil {
+		return RecentProcess{}, err
+	}
+
+	p.Settings = parseSettings(settings)
+	return p, nil
 }

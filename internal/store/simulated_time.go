@@ -248,7 +248,8 @@ select exists (select from @outbox_signals),
        coalesce(array_agg(distinct e.status) filter (where e.status is not null), '{}')
   from @outbox_events e
  where e.published_at is null and e.parked_at is null
-   and (e.claim_token is not null or e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond')`,
+   and (e.claim_token is not null or e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond'
+        and not ($2::boolean and exists (select from @outbox_events t where t.throttle_count > 0 and num_nonnulls(t.published_at, t.parked_at) = 0)))`,
 	"{topic}", indexedTopicSQL)
 
 var deliveriesDueSQL = register(`
@@ -257,22 +258,23 @@ select exists (
      where e.published_at is null and e.parked_at is null
      group by e.endpoint_id
     having bool_or(e.claim_token is not null)
-        or bool_or(e.next_attempt_at <= statement_timestamp()) and (not $1::boolean or bool_and(e.last_error is null)))`)
+        or bool_or(e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond')
+           and (not $2::boolean or bool_and(e.throttle_count is null)))`)
 
-// DeliveriesDue reports whether a delivery to a tenant's endpoint is claimed or due. skipFailing ignores the due deliveries of
-// endpoints where one has failed. It scans all pending deliveries, so use it only in tests.
-func (s *Store) DeliveriesDue(ctx context.Context, q Querier, skipFailing bool) (due bool, err error) {
-	err = q.QueryRow(ctx, s.sql(deliveriesDueSQL), skipFailing).Scan(&due)
+// DeliveriesDueSoon reports whether a delivery to a tenant's endpoint is claimed or due within d. skipThrottled ignores the due
+// deliveries of endpoints where one got a 429. It scans all pending deliveries, so use it only in tests.
+func (s *Store) DeliveriesDueSoon(ctx context.Context, q Querier, d time.Duration, skipThrottled bool) (due bool, err error) {
+	err = q.QueryRow(ctx, s.sql(deliveriesDueSQL), micros(d), skipThrottled).Scan(&due)
 	return due, err
 }
 
-// EventsDueSoon reports whether a relay with filter has a signal to handle, or an event that is claimed or due within d. It scans
-// all pending events, so use it only in tests.
-func (s *Store) EventsDueSoon(ctx context.Context, q Querier, d time.Duration, filter topics.Filter) (bool, error) {
+// EventsDueSoon reports whether a relay with filter has a signal to handle, or an event that is claimed or due within d.
+// skipThrottled ignores the due events if one has got a 429. It scans all pending events, so use it only in tests.
+func (s *Store) EventsDueSoon(ctx context.Context, q Querier, d time.Duration, filter topics.Filter, skipThrottled bool) (bool, error) {
 	var signals bool
 	var names []string
 	var statuses []int16
-	if err := q.QueryRow(ctx, s.sql(eventsDueSoonSQL), micros(d)).Scan(&signals, &names, &statuses); err != nil {
+	if err := q.QueryRow(ctx, s.sql(eventsDueSoonSQL), micros(d), skipThrottled).Scan(&signals, &names, &statuses); err != nil {
 		return false, err
 	}
 

@@ -563,7 +563,8 @@ select n.id, n.recipient, n.recipient_key, coalesce(n.user_id, '') from "notifyq
 
 -- name: store.allTenantEndpointsSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
-       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
+       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
+       w.body_format, w.header_names, w.headers
   from "notifyq".tenant_endpoints w
  where (w.tenant, w.name) > ($1::text, $2::text) order by w.tenant, w.name limit $3;
 
@@ -1469,7 +1470,7 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
-          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own, coalesce(e.throttle_count, 0);
 
 -- name: store.claimByTopicSQL
 with due as materialized (
@@ -1510,12 +1511,12 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
-          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own, coalesce(e.throttle_count, 0);
 
 -- name: store.claimDeliveriesSQL
 with due as materialized (
-    select d.id, d.next_attempt_at, d.size, bool_and(d.is_newest) as is_newest, min(l.held + d.n) as place
-      from unnest($6::text[], $7::integer[], $8::timestamptz[], $9::uuid[], $10::integer[], $11::integer[], $12::timestamptz[], $13::boolean[], $14::boolean[]) as l(endpoint, most, from_at, from_id, held, newest, newer_than, probe, any_probe)
+    select d.id, d.next_attempt_at, d.size, bool_and(d.is_newest) as is_newest, min(l.held + d.n) as place, min(l.bytes) as bytes
+      from unnest($5::text[], $6::integer[], $7::timestamptz[], $8::uuid[], $9::integer[], $10::integer[], $11::integer[], $12::timestamptz[], $13::boolean[], $14::boolean[]) as l(endpoint, most, from_at, from_id, held, bytes, newest, newer_than, probe, any_probe)
      cross join lateral (
          select d.*, row_number() over () as n from (
              select e.*, true as is_newest
@@ -1542,19 +1543,25 @@ with due as materialized (
      group by d.id, d.next_attempt_at, d.size
 ), fitting as materialized (
     select s.id, s.next_attempt_at, s.is_newest, statement_timestamp() as now
-      from (select d.*, sum(d.size) over (order by d.place, d.id) - d.size as before from due d) s
-     where s.before < case s.place when 1 then $1::bigint else $2::bigint end
+      from (select d.*, sum(d.size) filter (where d.size > $1::int and d.bytes > 0) over (order by d.bytes, d.place, d.id) - d.size as before
+              from due d) s
+     where s.size <= $1::int or s.bytes > 0 and s.before < s.bytes
 )
 update "notifyq".webhook_deliveries e
-   set claim_token = $3, locked_by = $4, next_attempt_at = statement_timestamp() + $5::bigint * interval '1 microsecond',
+   set claim_token = $2, locked_by = $3, next_attempt_at = statement_timestamp() + $4::bigint * interval '1 microsecond',
        deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
-       last_error = case when e.claim_token is null then e.last_error else 'the lease expired before an outcome was recorded' end
+       last_error = case when e.claim_token is null then e.last_error else 'the lease expired before an outcome was recorded' end,
+       attempts = case when e.claim_token is null then e.attempts else array_append(case when cardinality(e.attempts) >= 10 then array(
+           select k.a from (select u.a, u.n from unnest(e.attempts) with ordinality u (a, n) order by u.a like '429 %', u.n desc limit 9) k
+            order by k.n) else e.attempts end, 
+           '0 ' || (date_part('epoch', greatest(e.next_attempt_at, 'epoch') - 'epoch'::timestamptz) * 1000)::bigint::text
+                || ' 0' || chr(10) || 'the lease expired before an outcome was recorded') end
   from fitting f
  where e.id = any(array[f.id])
 returning e.id, e.event_id, e.endpoint_id, f.is_newest, e.job_id, coalesce(e.status, 0), coalesce(e.attempt_count, 0), e.topic,
           coalesce(e.key, e.job_id::text), e.body, e.created_at, f.now, e.failure_count, f.next_attempt_at,
           coalesce(e.channel, ''), coalesce(e.idempotency_key, ''), coalesce(e.group_name, ''), coalesce(e.category, ''),
-          coalesce(e.user_id, ''), coalesce(e.reason, '');
+          coalesce(e.user_id, ''), coalesce(e.reason, ''), coalesce(e.throttle_count, 0);
 
 -- name: store.claimEventsSQL
 with due as materialized (
@@ -1591,7 +1598,7 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
-          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own, coalesce(e.throttle_count, 0);
 
 -- name: store.claimLocksSQL
 select clock_timestamp(), (extract(epoch from clock_timestamp() - statement_timestamp()) * 1000000)::bigint,
@@ -1636,7 +1643,7 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
-          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own, coalesce(e.throttle_count, 0);
 
 -- name: store.claimNewestByTopicSQL
 with due as materialized (
@@ -1677,7 +1684,7 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
-          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own, coalesce(e.throttle_count, 0);
 
 -- name: store.claimNewestEventSQL
 with due as materialized (
@@ -1714,7 +1721,7 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           f.next_attempt_at, case when e.job_id is null then e.channel is not null else e.detailed end,
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
-          coalesce(e.reason, ''), e.headers, e.order_key, f.own;
+          coalesce(e.reason, ''), e.headers, e.order_key, f.own, coalesce(e.throttle_count, 0);
 
 -- name: store.claimNoticeSQL
 select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.group_name, ''), n.priority, n.replaces, n.user_ids,
@@ -2215,6 +2222,29 @@ union all
 select null, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null
  where case when (select count(*) from due) > (select count(*) from claimed)
             then exists (select from due d where not exists (select from "notifyq".notifications n where n.id = d.id offset 0)) end;
+
+-- name: store.claimTestsSQL
+with fitting as materialized (
+    select e.id, e.next_attempt_at, true as is_newest, statement_timestamp() as now from "notifyq".webhook_deliveries e
+     where e.endpoint_id = any($1::text[]) and e.topic = 'webhook.test' and num_nonnulls(e.published_at, e.parked_at) = 0 and e.next_attempt_at <= statement_timestamp()
+     order by e.endpoint_id limit $5
+       for update skip locked
+)
+update "notifyq".webhook_deliveries e
+   set claim_token = $2, locked_by = $3, next_attempt_at = statement_timestamp() + $4::bigint * interval '1 microsecond',
+       deferred_for = null, failure_count = e.failure_count + (e.claim_token is not null)::int,
+       last_error = case when e.claim_token is null then e.last_error else 'the lease expired before an outcome was recorded' end,
+       attempts = case when e.claim_token is null then e.attempts else array_append(case when cardinality(e.attempts) >= 10 then array(
+           select k.a from (select u.a, u.n from unnest(e.attempts) with ordinality u (a, n) order by u.a like '429 %', u.n desc limit 9) k
+            order by k.n) else e.attempts end, 
+           '0 ' || (date_part('epoch', greatest(e.next_attempt_at, 'epoch') - 'epoch'::timestamptz) * 1000)::bigint::text
+                || ' 0' || chr(10) || 'the lease expired before an outcome was recorded') end
+  from fitting f
+ where e.id = any(array[f.id])
+returning e.id, e.event_id, e.endpoint_id, f.is_newest, e.job_id, coalesce(e.status, 0), coalesce(e.attempt_count, 0), e.topic,
+          coalesce(e.key, e.job_id::text), e.body, e.created_at, f.now, e.failure_count, f.next_attempt_at,
+          coalesce(e.channel, ''), coalesce(e.idempotency_key, ''), coalesce(e.group_name, ''), coalesce(e.category, ''),
+          coalesce(e.user_id, ''), coalesce(e.reason, ''), coalesce(e.throttle_count, 0);
 
 -- name: store.clearDeadlinesSQL
 with mine as materialized (
@@ -2803,13 +2833,24 @@ delete from "notifyq".contents c where c.id = any($1::uuid[]) and not exists (
             when c.tenant = '' then exists (select from "notifyq".notifications n where n.tenant = '')
             else exists (select from "notifyq".notifications n where n.tenant = c.tenant and n.tenant <> '' offset 0) end;
 
+-- name: store.deliveredSQL
+update "notifyq".webhook_deliveries e
+   set published_at = statement_timestamp(), claim_token = null, locked_by = null, last_error = null,
+       attempts = array_append(case when cardinality(e.attempts) >= 10 then array(
+           select k.a from (select u.a, u.n from unnest(e.attempts) with ordinality u (a, n) order by u.a like '429 %', u.n desc limit 9) k
+            order by k.n) else e.attempts end, d.attempt)
+  from unnest($1::uuid[], $2::uuid[], $3::text[]) as d(id, token, attempt)
+ where e.id = any(array[d.id]) and e.claim_token = d.token
+returning e.id;
+
 -- name: store.deliveriesDueSQL
 select exists (
     select from "notifyq".webhook_deliveries e
      where e.published_at is null and e.parked_at is null
      group by e.endpoint_id
     having bool_or(e.claim_token is not null)
-        or bool_or(e.next_attempt_at <= statement_timestamp()) and (not $1::boolean or bool_and(e.last_error is null)));
+        or bool_or(e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond')
+           and (not $2::boolean or bool_and(e.throttle_count is null)));
 
 -- name: store.deliveryFormsSQL
 with recursive spelled (part, rest, other) as (
@@ -2840,13 +2881,13 @@ select s.part, found.recipient
  where s.rest = '';
 
 -- name: store.deliveryLagSQL
-with recursive firsts (endpoint_id, due) as (
-    select ''::text collate "C", 'infinity'::timestamptz
+with recursive firsts (endpoint_id, due, size) as (
+    select ''::text collate "C", 'infinity'::timestamptz, 0
     union all
-    select e.endpoint_id, e.next_attempt_at
+    select e.endpoint_id, e.next_attempt_at, e.size
       from firsts f
      cross join lateral (
-         select e.endpoint_id, e.next_attempt_at from "notifyq".webhook_deliveries e
+         select e.endpoint_id, e.next_attempt_at, octet_length(e.body) as size from "notifyq".webhook_deliveries e
           where e.endpoint_id > f.endpoint_id and coalesce(e.published_at, e.parked_at) is null
           order by e.endpoint_id, e.next_attempt_at limit 1) e
 )
@@ -2855,7 +2896,8 @@ select coalesce(greatest(extract(epoch from statement_timestamp() - min(f.due)) 
  where (select e.next_attempt_at from "notifyq".webhook_deliveries e where e.published_at is null and e.parked_at is null
          order by e.next_attempt_at, e.id limit 1) <= statement_timestamp()
    and case when isfinite(f.due) and f.due <= statement_timestamp() then
-           (select w.failures >= 10 and w.disabled_at is null from "notifyq".tenant_endpoints w where w.id = f.endpoint_id) is not true
+           (select (w.failures >= 10 or w.paced_until > statement_timestamp() - interval '1 minute') and w.disabled_at is null
+              from "notifyq".tenant_endpoints w where w.id = f.endpoint_id) is not true
            and not exists (
                select from (select e.claim_token from "notifyq".webhook_deliveries e
                              where e.endpoint_id = f.endpoint_id and coalesce(e.published_at, e.parked_at) is null and e.next_attempt_at > statement_timestamp()
@@ -2868,12 +2910,23 @@ select d.* from unnest($2::int[]) as s(state)
  cross join lateral (
 select e.id, e.event_id, e.job_id, e.topic, num_nonnulls(e.published_at, e.parked_at, e.parked_at), e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''),
        e.created_at, case when e.claim_token is null and e.deferred_for is null and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = 0 then nullif(e.next_attempt_at, 'infinity') end,
-       coalesce(e.published_at, e.parked_at)
+       coalesce(e.published_at, e.parked_at), coalesce(left(e.attempts[cardinality(e.attempts)], 64), '')
   from "notifyq".webhook_deliveries e
      where e.endpoint_id = $1 and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = s.state
        and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid)
+       and e.topic <> all(coalesce($7::text[], array[]::text[]))
      order by e.created_at desc, e.event_id desc limit $6) d
  order by d.created_at desc, d.event_id desc limit $6;
+
+-- name: store.deliverySQL
+select e.id, e.event_id, e.job_id, e.topic, num_nonnulls(e.published_at, e.parked_at, e.parked_at), e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''),
+       e.created_at, case when e.claim_token is null and e.deferred_for is null and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = 0 then nullif(e.next_attempt_at, 'infinity') end,
+       coalesce(e.published_at, e.parked_at), coalesce(left(e.attempts[cardinality(e.attempts)], 64), ''),
+       e.attempts, e.body, coalesce(e.status, 0), coalesce(e.attempt_count, 0),
+       coalesce(e.channel, ''), coalesce(e.idempotency_key, ''), coalesce(e.group_name, ''), coalesce(e.category, ''),
+       coalesce(e.user_id, ''), coalesce(e.reason, '')
+  from "notifyq".webhook_deliveries e
+ where e.id = any(array[encode(substr(uuid_send($1::uuid), 1, 6) || substr(sha256(uuid_send($1::uuid) || uuid_send($2::text::uuid)), 1, 10), 'hex')::uuid, encode(substr(uuid_send($1::uuid), 1, 6) || substr(sha256(uuid_send($1::uuid) || uuid_send($2::text::uuid) || decode('01', 'hex')), 1, 10), 'hex')::uuid]);
 
 -- name: store.deniedTablesSQL
 select t.name from unnest($1::text[]) t (name) where not has_table_privilege(t.name, 'select');
@@ -2912,6 +2965,11 @@ select current_setting('citus.version', true) is not null;
 
 -- name: store.digestTimeoutsSQL
 select set_config('lock_timeout', '250', true), set_config('idle_in_transaction_session_timeout', '10000', true), set_config('statement_timeout', '0', true);
+
+-- name: store.disabledEndpointsSQL
+select w.tenant, w.name, count(*) over () from "notifyq".tenant_endpoints w
+ where w.reason <> 'manual' and w.disabled_at > statement_timestamp() - $1::bigint * interval '1 microsecond'
+ order by w.disabled_at desc limit $2;
 
 -- name: store.discardBatchSQL
 select unnest(d.event_ids) from "notifyq".outbox_discards d where d.id = $1 and d.batch = $2;
@@ -3148,27 +3206,27 @@ select tenant, count(*), array_agg(distinct key), min(created_at) from waiting g
 
 -- name: store.dueEndpointsSQL
 with recursive newest as materialized (
-    select e.endpoint_id, e.next_attempt_at as due from "notifyq".webhook_deliveries e
+    select e.endpoint_id, e.next_attempt_at as due, octet_length(e.body) as size from "notifyq".webhook_deliveries e
      where e.published_at is null and e.parked_at is null and e.next_attempt_at >= $1 and e.next_attempt_at <= statement_timestamp()
      order by e.next_attempt_at desc, e.id desc limit $2
-), firsts (endpoint_id, due) as (
-    select ''::text collate "C", 'infinity'::timestamptz
+), firsts (endpoint_id, due, size) as (
+    select ''::text collate "C", 'infinity'::timestamptz, 0
     union all
-    select e.endpoint_id, e.next_attempt_at
+    select e.endpoint_id, e.next_attempt_at, e.size
       from firsts f
      cross join lateral (
-         select e.endpoint_id, e.next_attempt_at from "notifyq".webhook_deliveries e
+         select e.endpoint_id, e.next_attempt_at, octet_length(e.body) as size from "notifyq".webhook_deliveries e
           where e.endpoint_id > f.endpoint_id and coalesce(e.published_at, e.parked_at) is null
           order by e.endpoint_id, e.next_attempt_at limit 1) e
 ), found as materialized (
-    select d.endpoint_id, max(d.due) as due
-      from (select endpoint_id, due from newest
+    select d.endpoint_id, max(d.due) as due, coalesce(max(d.size), 0) as size
+      from (select endpoint_id, due, size from newest
             union all
-            select endpoint_id, due from firsts
+            select endpoint_id, due, size from firsts
              where $1 = '-infinity'::timestamptz and (select count(*) from newest) = $2 and due <= statement_timestamp()) d
      group by d.endpoint_id
 )
-select f.endpoint_id, f.due, statement_timestamp(), coalesce(w.target, ''), w.enabled_at, w.target is null or w.disabled_at is not null
+select f.endpoint_id, f.due, statement_timestamp(), coalesce(w.target, ''), w.enabled_at, w.target is null or w.disabled_at is not null, f.size
   from found f
   left join lateral (select w.target, w.enabled_at, w.disabled_at from "notifyq".tenant_endpoints w where w.id = f.endpoint_id offset 0) w on true;
 
@@ -3642,7 +3700,8 @@ select x, status is distinct from 'aborted' from unnest($1::bigint[]) x, pg_xact
 
 -- name: store.endpointsOfTenantSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
-       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
+       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
+       w.body_format, w.header_names, w.headers
   from "notifyq".tenant_endpoints w where w.tenant = $1 order by w.name;
 
 -- name: store.endpointsSQL
@@ -3666,7 +3725,8 @@ delete from "notifyq".webhook_deliveries e
    and not exists (select from "notifyq".tenant_endpoints w where w.id = e.endpoint_id and w.tenant <> $2::text);
 
 -- name: store.eraseEventsOfAddress.deliveries
-update "notifyq".webhook_deliveries e set idempotency_key = null, recipient_key = null, address_hash = null, user_id = null, last_error = null
+update "notifyq".webhook_deliveries e set idempotency_key = null, recipient_key = null, address_hash = null, user_id = null, last_error = null, attempts = array(
+           select regexp_replace(u.a, chr(10) || '.*', chr(10) || 'erased') from unnest(e.attempts) with ordinality u (a, n) order by u.n)
  where e.address_hash = (select hashtextextended(case when strpos(h.address, chr(64)) > 0 then lower(h.address) else h.address end, 0) from (select $1::text collate "C") h (address)) and ($3::text is null or e.channel = $3)
    and not exists (select from "notifyq".tenant_endpoints w where w.id = e.endpoint_id and w.tenant <> $2::text);
 
@@ -3675,7 +3735,8 @@ update "notifyq".outbox_events e set idempotency_key = null, recipient_key = nul
  where e.address_hash = (select hashtextextended(case when strpos(h.address, chr(64)) > 0 then lower(h.address) else h.address end, 0) from (select $1::text collate "C") h (address)) and ($2::text is null or e.tenant = $2) and ($3::text is null or e.channel = $3);
 
 -- name: store.eraseEventsOfKey.deliveries
-update "notifyq".webhook_deliveries e set idempotency_key = null, recipient_key = null, address_hash = null, user_id = null, last_error = null
+update "notifyq".webhook_deliveries e set idempotency_key = null, recipient_key = null, address_hash = null, user_id = null, last_error = null, attempts = array(
+           select regexp_replace(u.a, chr(10) || '.*', chr(10) || 'erased') from unnest(e.attempts) with ordinality u (a, n) order by u.n)
  where e.recipient_key = $1 and ($3::text is null or e.channel = $3)
    and not exists (select from "notifyq".tenant_endpoints w where w.id = e.endpoint_id and w.tenant <> $2::text);
 
@@ -3684,7 +3745,8 @@ update "notifyq".outbox_events e set idempotency_key = null, recipient_key = nul
  where e.recipient_key = $1 and ($2::text is null or e.tenant = $2) and ($3::text is null or e.channel = $3);
 
 -- name: store.eraseEventsOfUser.deliveries
-update "notifyq".webhook_deliveries e set idempotency_key = null, recipient_key = null, address_hash = null, user_id = null, last_error = null
+update "notifyq".webhook_deliveries e set idempotency_key = null, recipient_key = null, address_hash = null, user_id = null, last_error = null, attempts = array(
+           select regexp_replace(u.a, chr(10) || '.*', chr(10) || 'erased') from unnest(e.attempts) with ordinality u (a, n) order by u.n)
  where e.user_id = $1 and ($3::text is null or e.channel = $3)
    and not exists (select from "notifyq".tenant_endpoints w where w.id = e.endpoint_id and w.tenant <> $2::text);
 
@@ -3693,7 +3755,8 @@ update "notifyq".outbox_events e set idempotency_key = null, recipient_key = nul
  where e.user_id = $1 and ($2::text is null or e.tenant = $2) and ($3::text is null or e.channel = $3);
 
 -- name: store.eraseEventsWithoutHash.deliveries
-update "notifyq".webhook_deliveries e set idempotency_key = null, recipient_key = null, address_hash = null, user_id = null, last_error = null
+update "notifyq".webhook_deliveries e set idempotency_key = null, recipient_key = null, address_hash = null, user_id = null, last_error = null, attempts = array(
+           select regexp_replace(u.a, chr(10) || '.*', chr(10) || 'erased') from unnest(e.attempts) with ordinality u (a, n) order by u.n)
  where e.recipient_key = $1 and e.address_hash is null and not exists (select from "notifyq".notifications n where n.erased_at is null and n.id = e.job_id offset 0) and ($3::text is null or e.channel = $3)
    and not exists (select from "notifyq".tenant_endpoints w where w.id = e.endpoint_id and w.tenant <> $2::text);
 
@@ -3835,20 +3898,25 @@ select endpoint, untried from backlog where endpoint <> '';
 -- name: store.eventFailedSQL
 update "notifyq".outbox_events e
    set failure_count = e.failure_count + (not f.uncounted)::int, last_error = coalesce(f.error, e.last_error), claim_token = null, locked_by = null,
+       throttle_count = case when f.throttled then coalesce(e.throttle_count, 0) + 1 else e.throttle_count end,
        next_attempt_at = f.due, parked_at = f.parked_at, parked_reason = f.parked, endpoint = case when f.parked is not null then f.endpoint end
   from (select f.*, statement_timestamp() + f.delay * interval '1 microsecond' as due,
                case when f.parked is not null then statement_timestamp() end as parked_at
-          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::boolean[]) as f(id, token, delay, error, parked, endpoint, uncounted) offset 0) f
+          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::boolean[], $8::boolean[]) as f(id, token, delay, error, parked, endpoint, uncounted, throttled) offset 0) f
  where e.id = any(array[f.id]) and e.claim_token = f.token
 returning e.id;
 
 -- name: store.eventFailedSQL for deliveries
 update "notifyq".webhook_deliveries e
    set failure_count = e.failure_count + (not f.uncounted)::int, last_error = coalesce(f.error, e.last_error), claim_token = null, locked_by = null,
-       next_attempt_at = f.due, parked_at = f.parked_at, parked_reason = f.parked, endpoint = case when f.parked is not null then f.endpoint end
+       throttle_count = case when f.throttled then coalesce(e.throttle_count, 0) + 1 else e.throttle_count end,
+       next_attempt_at = f.due, parked_at = f.parked_at, parked_reason = f.parked, endpoint = case when f.parked is not null then f.endpoint end,
+       attempts = case when attempt is null then e.attempts else array_append(case when cardinality(e.attempts) >= 10 then array(
+           select k.a from (select u.a, u.n from unnest(e.attempts) with ordinality u (a, n) order by u.a like '429 %', u.n desc limit 9) k
+            order by k.n) else e.attempts end, attempt) end
   from (select f.*, statement_timestamp() + f.delay * interval '1 microsecond' as due,
                case when f.parked is not null then statement_timestamp() end as parked_at
-          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::boolean[]) as f(id, token, delay, error, parked, endpoint, uncounted) offset 0) f
+          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::boolean[], $8::boolean[], $9::text[]) as f(id, token, delay, error, parked, endpoint, uncounted, throttled, attempt) offset 0) f
  where e.id = any(array[f.id]) and e.claim_token = f.token
 returning e.id;
 
@@ -3906,11 +3974,14 @@ with disabled as materialized (
 )
 update "notifyq".webhook_deliveries e
    set claim_token = null, locked_by = null, next_attempt_at = r.due, parked_at = case when r.off is not null then r.now end,
-       parked_reason = case when r.off is not null then 'disabled' end, endpoint = r.off, deferred_for = r.deferred_for
-  from (select r.id, r.token, r.deferred_for, statement_timestamp() as now, statement_timestamp() + r.delay * interval '1 microsecond' as due,
+       parked_reason = case when r.off is not null then 'disabled' end, endpoint = r.off, deferred_for = r.deferred_for,
+       attempts = case when attempt is null then e.attempts else array_append(case when cardinality(e.attempts) >= 10 then array(
+           select k.a from (select u.a, u.n from unnest(e.attempts) with ordinality u (a, n) order by u.a like '429 %', u.n desc limit 9) k
+            order by k.n) else e.attempts end, attempt) end, last_error = coalesce(split_part(attempt, chr(10), 2), e.last_error)
+  from (select r.id, r.token, r.deferred_for, attempt, statement_timestamp() as now, statement_timestamp() + r.delay * interval '1 microsecond' as due,
                (select d.id from disabled d where d.id = r.endpoint and d.target = r.target) as off
-          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[])
-               as r(id, token, delay, endpoint, target, deferred_for) offset 0) r
+          from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::text[])
+               as r(id, token, delay, endpoint, target, deferred_for, attempt) offset 0) r
  where e.id = any(array[r.id]) and e.claim_token = r.token
 returning e.id;
 
@@ -3924,7 +3995,11 @@ select exists (select from "notifyq".outbox_signals),
        coalesce(array_agg(distinct e.status) filter (where e.status is not null), '{}')
   from "notifyq".outbox_events e
  where e.published_at is null and e.parked_at is null
-   and (e.claim_token is not null or e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond');
+   and (e.claim_token is not null or e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond'
+        and not ($2::boolean and exists (select from "notifyq".outbox_events t where t.throttle_count > 0 and num_nonnulls(t.published_at, t.parked_at) = 0)));
+
+-- name: store.eventsRecordedSQL
+select exists (select from "notifyq".worker_options w where w.name = 'record_events');
 
 -- name: store.everyContactSQL
 select k.tenant, k.ref::text, k.channel, k.canonical, k.device from "notifyq".user_contacts k where k.removed_at is null;
@@ -4243,7 +4318,8 @@ select e.id, e.job_id, e.status, e.topic, e.key, e.endpoint, coalesce(e.parked_r
 
 -- name: store.failingTenantEndpointsSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
-       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
+       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
+       w.body_format, w.header_names, w.headers
   from "notifyq".tenant_endpoints w
  where case when w.disabled_at is null then w.failures >= $1 else w.reason <> 'manual' end
  order by w.disabled_at desc nulls first, w.failing_since desc, w.id limit $2;
@@ -5162,6 +5238,11 @@ select count(*) > 0 from (
 select (select e.order_key from "notifyq".outbox_events e where e.order_key is not null and e.published_at is null
          order by e.order_key limit 1) is not null;
 
+-- name: store.hasPendingDeliverySQL
+select count(*) > 0 from (
+    select from "notifyq".webhook_deliveries e where e.endpoint_id = $1 and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = 0 and e.topic = any($2::text[])
+     order by e.created_at, e.event_id limit 1) e;
+
 -- name: store.hasRecentEventsSQL
 select exists (select from (select e.tenant from "notifyq".outbox_events e order by e.id desc limit $2) e where e.tenant = $1);
 
@@ -5770,8 +5851,8 @@ select statement_timestamp(), array_agg(id), array_agg(id) filter (where false),
   from fresh f;
 
 -- name: store.insertTenantEndpointSQL
-insert into "notifyq".tenant_endpoints (id, tenant, name, url, target, topics, secret)
-values ($1, $2, $3, $4, $5, coalesce($6::text[], array[]::text[]), $7)
+insert into "notifyq".tenant_endpoints (id, tenant, name, url, target, topics, secret, body_format, header_names, headers)
+values ($1, $2, $3, $4, $5, coalesce($6::text[], array[]::text[]), $7, $8, $9, $10)
 returning created_at;
 
 -- name: store.insertWithIDsSQL
@@ -6512,6 +6593,12 @@ select n.id, n.payload, n.recipient, coalesce(n.group_name, ''), coalesce(n.time
 -- name: store.lockDigestsSQL
 select count(pg_advisory_xact_lock(k)) from (select hashtextextended(name, 0) as k from unnest($1::text[]) name order by 1) l;
 
+-- name: store.lockEnabledEndpointSQL
+select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
+       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
+       w.body_format, w.header_names, w.headers
+  from "notifyq".tenant_endpoints w where w.id = $1 and w.disabled_at is null for update;
+
 -- name: store.lockEndpointCreationSQL
 select pg_advisory_xact_lock(hashtextextended('"notifyq". endpoints ' || $1::text, 0));
 
@@ -6598,7 +6685,8 @@ select count(pg_advisory_xact_lock($1::int, k)) from unnest($2::int[]) k;
 
 -- name: store.lockTenantEndpointSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
-       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
+       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
+       w.body_format, w.header_names, w.headers
   from "notifyq".tenant_endpoints w where w.tenant = $1 and $2 in (w.name, w.id) for update;
 
 -- name: store.lockTenantLimitsSQL
@@ -6640,9 +6728,10 @@ select statement_timestamp() from "notifyq".users u where u.ref = $1::uuid and n
 -- name: store.loggedDeliverySQL
 select e.id, e.event_id, e.job_id, e.topic, num_nonnulls(e.published_at, e.parked_at, e.parked_at), e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''),
        e.created_at, case when e.claim_token is null and e.deferred_for is null and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = 0 then nullif(e.next_attempt_at, 'infinity') end,
-       coalesce(e.published_at, e.parked_at)
+       coalesce(e.published_at, e.parked_at), coalesce(left(e.attempts[cardinality(e.attempts)], 64), '')
   from "notifyq".webhook_deliveries e
- where e.id = encode(substr(uuid_send($6::uuid), 1, 6) || substr(sha256(uuid_send($6::uuid) || uuid_send($1::text::uuid)), 1, 10), 'hex')::uuid and num_nonnulls(e.published_at, e.parked_at, e.parked_at) + 0 = any($2::int[]) and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid);
+ where e.id = any(array[encode(substr(uuid_send($6::uuid), 1, 6) || substr(sha256(uuid_send($6::uuid) || uuid_send($1::text::uuid)), 1, 10), 'hex')::uuid, encode(substr(uuid_send($6::uuid), 1, 6) || substr(sha256(uuid_send($6::uuid) || uuid_send($1::text::uuid) || decode('01', 'hex')), 1, 10), 'hex')::uuid]) and num_nonnulls(e.published_at, e.parked_at, e.parked_at) + 0 = any($2::int[]) and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid)
+   and e.topic <> all(coalesce($7::text[], array[]::text[]));
 
 -- name: store.markExpiredSQL
 with wanted as materialized (
@@ -7367,6 +7456,9 @@ on conflict (channel) do update set paused_at = excluded.paused_at where c.pause
 -- name: store.pausedChannelsSQL
 select c.channel from "notifyq".channel_states c where c.paused_at is not null order by c.channel;
 
+-- name: store.pendingTestsSQL
+select count(*) from "notifyq".webhook_deliveries e where e.endpoint_id = $1 and e.topic = 'webhook.test' and num_nonnulls(e.published_at, e.parked_at) = 0;
+
 -- name: store.placeDigestsSQL
 update "notifyq".notification_queue q set next_attempt_at = d.due
   from unnest($1::uuid[], $2::timestamptz[]) as d(id, due) where q.id = any(array[d.id]);
@@ -7968,13 +8060,6 @@ select id, (select pg_current_xact_id()::text::bigint) from inserted;
 
 -- name: store.publishedSQL
 update "notifyq".outbox_events e
-   set published_at = statement_timestamp(), claim_token = null, locked_by = null
-  from unnest($1::uuid[], $2::uuid[]) as p(id, token)
- where e.id = any(array[p.id]) and e.claim_token = p.token
-returning e.id;
-
--- name: store.publishedSQL for deliveries
-update "notifyq".webhook_deliveries e
    set published_at = statement_timestamp(), claim_token = null, locked_by = null
   from unnest($1::uuid[], $2::uuid[]) as p(id, token)
  where e.id = any(array[p.id]) and e.claim_token = p.token
@@ -8670,7 +8755,7 @@ with target as materialized (
     select e.id, (e.claim_token is not null and e.next_attempt_at > statement_timestamp()) as in_flight from "notifyq".outbox_events e where e.id = $1 and (e.parked_at is not null or e.order_key is not null and e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) is true for update
 ), changed as (
     update "notifyq".outbox_events e set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null,
-           claim_token = null, locked_by = null, failure_count = 0, next_attempt_at = statement_timestamp()
+           claim_token = null, locked_by = null, failure_count = 0, throttle_count = null, next_attempt_at = statement_timestamp()
       from target t where e.id = $1 and not t.in_flight
     returning e.id
 ), operation as (
@@ -8685,7 +8770,7 @@ with shared_clock as materialized (select statement_timestamp() as now), target 
     select e.id, (e.claim_token is not null and e.next_attempt_at > (select now from shared_clock)) as in_flight from "notifyq".outbox_events e where e.id = $1 and (e.parked_at is not null or e.order_key is not null and e.published_at is null and (e.parked_at is not null or e.failure_count > 0)) is true for update
 ), changed as (
     update "notifyq".outbox_events e set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null,
-           claim_token = null, locked_by = null, failure_count = 0, next_attempt_at = statement_timestamp()
+           claim_token = null, locked_by = null, failure_count = 0, throttle_count = null, next_attempt_at = statement_timestamp()
       from target t where e.id = $1 and not t.in_flight
     returning e.id
 ), operation_rows (id, what, event_id, actor, reason, at) as materialized (
@@ -8717,7 +8802,7 @@ with chosen as materialized (
       from chosen c cross join pace
 ), back as (
     update "notifyq".outbox_events e
-       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, next_attempt_at = p.due
+       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, throttle_count = null, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
     returning e.id
 ), operation as (
@@ -8747,7 +8832,7 @@ with shared_clock as materialized (select statement_timestamp() as now), chosen 
       from chosen c cross join pace
 ), back as (
     update "notifyq".outbox_events e
-       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, next_attempt_at = p.due
+       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, throttle_count = null, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
     returning e.id
 ), operation_rows (id, what, endpoint, actor, reason, bulk_id, details, affected, paced_until, at) as materialized (
@@ -8780,7 +8865,7 @@ with chosen as materialized (
       from chosen c cross join pace
 ), back as (
     update "notifyq".outbox_events e
-       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, next_attempt_at = p.due
+       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, throttle_count = null, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
     returning e.id
 ), operation as (
@@ -8810,7 +8895,7 @@ with shared_clock as materialized (select statement_timestamp() as now), chosen 
       from chosen c cross join pace
 ), back as (
     update "notifyq".outbox_events e
-       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, next_attempt_at = p.due
+       set parked_at = null, parked_reason = null, endpoint = null, failure_count = 0, throttle_count = null, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
     returning e.id
 ), operation_rows (id, what, endpoint, actor, reason, bulk_id, details, affected, paced_until, at) as materialized (
@@ -9075,7 +9160,7 @@ with eligible as materialized (
     select id, statement_timestamp() + ($7::bigint + row_number() over () - 1) * $8::bigint * interval '1 microsecond' as due from target
 ), changed as (
     update "notifyq".outbox_events e set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null,
-           claim_token = null, locked_by = null, failure_count = 0, next_attempt_at = p.due
+           claim_token = null, locked_by = null, failure_count = 0, throttle_count = null, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
     returning e.id
 ), operation as (
@@ -9097,7 +9182,7 @@ with shared_clock as materialized (select statement_timestamp() as now), eligibl
     select id, (select now from shared_clock) + ($7::bigint + row_number() over () - 1) * $8::bigint * interval '1 microsecond' as due from target
 ), changed as (
     update "notifyq".outbox_events e set parked_at = null, parked_reason = null, endpoint = null, deferred_for = null,
-           claim_token = null, locked_by = null, failure_count = 0, next_attempt_at = p.due
+           claim_token = null, locked_by = null, failure_count = 0, throttle_count = null, next_attempt_at = p.due
       from paced p where e.id = any(array[p.id])
     returning e.id
 ), operation_rows (id, what, actor, reason, bulk_id, details, topic, affected, at) as materialized (
@@ -9426,7 +9511,7 @@ with mine as materialized (
 )
 update "notifyq".webhook_deliveries e
    set published_at = null, parked_at = null, parked_reason = null, endpoint = null, deferred_for = null, failure_count = 0,
-       next_attempt_at = statement_timestamp()
+       throttle_count = null, next_attempt_at = statement_timestamp()
   from mine where e.id = any(array[mine.id]);
 
 -- name: store.replayFallbacksSQL
@@ -10181,10 +10266,12 @@ with shared_clock as materialized (select statement_timestamp() as now), back as
     )
 select id from back;
 
--- name: store.retryUnreadableSQL
+-- name: store.retrySkippedSQL
 with mine as materialized (
     select e.id from "notifyq".webhook_deliveries e
-     where e.last_error = 'not_sent: no encryption key of the worker decrypts the signing secret' and num_nonnulls(e.published_at, e.parked_at) = 0 and $1::text in ('', e.endpoint_id) and e.claim_token is null and e.deferred_for is null
+     where e.last_error in ('not_sent: no encryption key of the worker decrypts the signing secret',
+                            'not_sent: the sending application could not prepare the request, and will try again')
+       and num_nonnulls(e.published_at, e.parked_at) = 0 and $1::text in ('', e.endpoint_id) and e.claim_token is null and e.deferred_for is null
      order by e.endpoint_id, e.created_at limit 1000 for update skip locked
 )
 update "notifyq".webhook_deliveries e set next_attempt_at = statement_timestamp() from mine where e.id = any(array[mine.id]);
@@ -10262,7 +10349,7 @@ update "notifyq".redrives r
 -- name: store.saveTenantEndpointSQL
 update "notifyq".tenant_endpoints
    set url = $2, target = $3, topics = coalesce($4::text[], array[]::text[]), secret = $5, previous_secret = $6, previous_until = $7,
-       failures = $8, failing_since = $9, disabled_at = $10, enabled_at = $11, reason = $12
+       failures = $8, failing_since = $9, disabled_at = $10, enabled_at = $11, reason = $12, header_names = $13, headers = $14
  where id = $1;
 
 -- name: store.scanContentsSQL
@@ -10829,6 +10916,20 @@ select n.id, statement_timestamp(), (select max(c.paused_at) from "notifyq".chan
        (select r.reserved_at from "notifyq".rate_limit_reservations r where r.job_id = any(array[n.id]) and r.booked)
   from "notifyq".notifications n where n.id = any($1::uuid[]);
 
+-- name: store.skippedEndpointsSQL
+with waiting as materialized (
+    select e.endpoint_id, e.last_error, e.created_at from "notifyq".webhook_deliveries e
+     where e.last_error in ('not_sent: no encryption key of the worker decrypts the signing secret',
+                            'not_sent: the sending application could not prepare the request, and will try again')
+       and num_nonnulls(e.published_at, e.parked_at) = 0
+       and ($1::text is null or e.endpoint_id = any(array(select w.id from "notifyq".tenant_endpoints w where w.tenant = $1)))
+     order by e.endpoint_id, e.created_at limit 10000
+)
+select w.tenant, w.name, d.last_error, d.deliveries, d.since
+  from (select endpoint_id, last_error, count(*) as deliveries, min(created_at) as since from waiting group by endpoint_id, last_error) d
+ cross join lateral (select w.tenant, w.name from "notifyq".tenant_endpoints w where w.id = d.endpoint_id offset 0) w
+ order by w.tenant, w.name, d.last_error limit 20;
+
 -- name: store.splitBucketsSQL
 select b.item
   from unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::uuid[]) as b(recipient_key, digest_key, tenant, channel, category, recipient, user_id, item)
@@ -11193,6 +11294,36 @@ with walk as materialized (
 )
 select (select count(*) from walk), (select max(id::text)::uuid from walk), array(select mine.id from mine order by mine.id);
 
+-- name: store.takePacingLeasesSQL
+with found as materialized (
+    select k.name, k.target, l.paced_until, (l.paced_by = $1::uuid or l.paced_until < statement_timestamp()) is not false as free,
+           statement_timestamp() + k.length * interval '1 microsecond' as wanted_until
+      from unnest($2::text[], $3::text[], $4::bigint[]) as k(name, target, length)
+     cross join lateral (
+         select w.paced_by, w.paced_until from "notifyq".webhook_endpoints w where w.name = k.name and w.target = k.target for update skip locked) l
+), taken as (
+    update "notifyq".webhook_endpoints w set paced_by = $1::uuid, paced_until = f.wanted_until
+      from found f where f.free and w.name = any(array[f.name]) and w.target = f.target
+)
+select f.name, f.target, f.free,
+       (extract(epoch from case when f.free then f.wanted_until else f.paced_until end - statement_timestamp()) * 1000000)::bigint
+  from found f;
+
+-- name: store.takePacingLeasesSQL for deliveries
+with found as materialized (
+    select k.name, k.target, l.paced_until, (l.paced_by = $1::uuid or l.paced_until < statement_timestamp()) is not false as free,
+           statement_timestamp() + k.length * interval '1 microsecond' as wanted_until
+      from unnest($2::text[], $3::text[], $4::bigint[]) as k(name, target, length)
+     cross join lateral (
+         select w.paced_by, w.paced_until from "notifyq".tenant_endpoints w where w.id = k.name and w.target = k.target for update skip locked) l
+), taken as (
+    update "notifyq".tenant_endpoints w set paced_by = $1::uuid, paced_until = f.wanted_until
+      from found f where f.free and w.id = any(array[f.name]) and w.target = f.target
+)
+select f.name, f.target, f.free,
+       (extract(epoch from case when f.free then f.wanted_until else f.paced_until end - statement_timestamp()) * 1000000)::bigint
+  from found f;
+
 -- name: store.takeProbesSQL
 update "notifyq".holds h
    set probe_at = g.probe_at, probes = h.probes + 1, cooldowns = h.cooldowns + (h.retry_at <= g.now)::int,
@@ -11328,12 +11459,14 @@ select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.
 
 -- name: store.tenantEndpointSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
-       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
+       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
+       w.body_format, w.header_names, w.headers
   from "notifyq".tenant_endpoints w where w.tenant = $1 and $2 in (w.name, w.id);
 
 -- name: store.tenantEndpointsByIDSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
-       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
+       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
+       w.body_format, w.header_names, w.headers
   from "notifyq".tenant_endpoints w where w.id = any($1::text[]);
 
 -- name: store.tenantGroupSpellingsSQL
@@ -11433,6 +11566,9 @@ select tenant from walk where n > 0 and starts_with(tenant, $1);
 insert into "notifyq".webhook_deliveries (id, event_id, endpoint_id, created_at, next_attempt_at, topic, key, body)
 values (encode(substr(uuid_send($1::uuid), 1, 6) || substr(sha256(uuid_send($1::uuid) || uuid_send($2::text::uuid)), 1, 10), 'hex')::uuid, $1::uuid, $2::text, $3, $3, $4, '', $5);
 
+-- name: store.testedEndpointsSQL
+select e.endpoint_id from "notifyq".webhook_deliveries e where e.topic = 'webhook.test' and num_nonnulls(e.published_at, e.parked_at) = 0 and e.next_attempt_at <= statement_timestamp() order by e.endpoint_id limit $1;
+
 -- name: store.topSpenderSQL
 select t.tenant, coalesce((
            select n.category
@@ -11490,18 +11626,6 @@ select set_config('enable_nestloop', 'on', true), set_config('enable_hashjoin', 
 
 -- name: store.unlistenSQL
 unlisten notifyq; unlisten notifyq_events;
-
--- name: store.unreadableEndpointsSQL
-with waiting as materialized (
-    select e.endpoint_id, e.created_at from "notifyq".webhook_deliveries e
-     where e.last_error = 'not_sent: no encryption key of the worker decrypts the signing secret' and num_nonnulls(e.published_at, e.parked_at) = 0
-       and ($1::text is null or e.endpoint_id = any(array(select w.id from "notifyq".tenant_endpoints w where w.tenant = $1)))
-     order by e.endpoint_id, e.created_at limit 10000
-)
-select w.tenant, w.name, d.deliveries, d.since
-  from (select endpoint_id, count(*) as deliveries, min(created_at) as since from waiting group by endpoint_id) d
- cross join lateral (select w.tenant, w.name from "notifyq".tenant_endpoints w where w.id = d.endpoint_id offset 0) w
- order by w.tenant, w.name limit 20;
 
 -- name: store.unsentMailSQL
 select n.tenant, n.created_at, case when n.sensitive then q.sensitive_payload else n.payload end, n.sensitive is true,

@@ -14,13 +14,15 @@ import (
 // TenantEndpoint is a webhook endpoint that a tenant owns.
 type TenantEndpoint struct {
 	notifyqtype.WebhookEndpoint
-	Target    string // changes with the URL
+	Target    string // changes with the URL and the headers
 	EnabledAt time.Time
 
 	// Both secrets are encrypted. PreviousSecret also signs until PreviousUntil.
 	Secret         []byte
 	PreviousSecret []byte
 	PreviousUntil  time.Time
+
+	Headers []byte // encrypted; nil without HeaderNames
 
 	ReadAt time.Time // by the database's clock
 }
@@ -39,7 +41,8 @@ func (e *TenantEndpoint) Health() Endpoint {
 
 const selectTenantEndpointsSQL = `
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
-       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
+       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
+       w.body_format, w.header_names, w.headers
   from @tenant_endpoints w`
 
 func scanTenantEndpoint(row pgx.CollectableRow) (TenantEndpoint, error) {
@@ -61,6 +64,9 @@ func scanTenantEndpoint(row pgx.CollectableRow) (TenantEndpoint, error) {
 		timeScanner{&endpoint.EnabledAt},
 		&endpoint.Reason,
 		timeScanner{&endpoint.ReadAt},
+		&endpoint.Body,
+		&endpoint.HeaderNames,
+		&endpoint.Headers,
 	)
 	return endpoint, err
 }
@@ -123,8 +129,8 @@ func (s *Store) LockEndpointCreation(ctx context.Context, q Querier, tenant stri
 }
 
 var insertTenantEndpointSQL = register(`
-insert into @tenant_endpoints (id, tenant, name, url, target, topics, secret)
-values ($1, $2, $3, $4, $5, coalesce($6::text[], array[]::text[]), $7)
+insert into @tenant_endpoints (id, tenant, name, url, target, topics, secret, body_format, header_names, headers)
+values ($1, $2, $3, $4, $5, coalesce($6::text[], array[]::text[]), $7, $8, $9, $10)
 returning created_at`)
 
 // InsertTenantEndpoint stores a new endpoint and sets its CreatedAt.
@@ -137,6 +143,9 @@ func (s *Store) InsertTenantEndpoint(ctx context.Context, q Querier, endpoint *T
 		endpoint.Target,
 		endpoint.Events,
 		endpoint.Secret,
+		string(endpoint.Body),
+		endpoint.HeaderNames,
+		endpoint.Headers,
 	)
 	return row.Scan(timeScanner{&endpoint.CreatedAt})
 }
@@ -144,7 +153,7 @@ func (s *Store) InsertTenantEndpoint(ctx context.Context, q Querier, endpoint *T
 var saveTenantEndpointSQL = register(`
 update @tenant_endpoints
    set url = $2, target = $3, topics = coalesce($4::text[], array[]::text[]), secret = $5, previous_secret = $6, previous_until = $7,
-       failures = $8, failing_since = $9, disabled_at = $10, enabled_at = $11, reason = $12
+       failures = $8, failing_since = $9, disabled_at = $10, enabled_at = $11, reason = $12, header_names = $13, headers = $14
  where id = $1`)
 
 // SaveTenantEndpoint writes an endpoint that the transaction has locked.
@@ -162,6 +171,8 @@ func (s *Store) SaveTenantEndpoint(ctx context.Context, q Querier, endpoint *Ten
 		optionalTime(endpoint.DisabledAt),
 		optionalTime(endpoint.EnabledAt),
 		optionalText(endpoint.Reason),
+		endpoint.HeaderNames,
+		endpoint.Headers,
 	)
 	return err
 }
@@ -196,6 +207,18 @@ func (s *Store) DeleteTenantEndpoint(ctx context.Context, tx Querier, id string)
 		return false, err
 	}
 	return true, nil
+}
+
+// This reads all of the endpoint's pending deliveries. Only a customer's change of a URL needs it, so no index has the topic.
+var hasPendingDeliverySQL = register(`
+select count(*) > 0 from (
+    select from @webhook_deliveries e where e.endpoint_id = $1 and {state} = 0 and e.topic = any($2::text[])
+     order by e.created_at, e.event_id limit 1) e`, "{state}", deliveryStateSQL)
+
+// HasPendingDelivery reports whether an endpoint has a pending delivery with one of the topics.
+func (s *Store) HasPendingDelivery(ctx context.Context, q Querier, endpoint string, topics []string) (found bool, err error) {
+	err = q.QueryRow(ctx, s.sql(hasPendingDeliverySQL), endpoint, topics).Scan(&found)
+	return found, err
 }
 
 // EndpointOperation says that an actor has performed an operation on a tenant's endpoint.

@@ -12,7 +12,7 @@ create or replace function {{.Schema}}.change_tenant_key(
     language plpgsql security definer set search_path = pg_catalog, pg_temp
 as $$
 declare
-    allowed constant text[] := array['schedule', 'read', 'reveal', 'operate', 'users'];
+    allowed constant text[] := array['schedule', 'read', 'reveal', 'operate', 'users', 'webhooks'];
     moment timestamptz;
     ends timestamptz;
     lifetime interval;
@@ -28,7 +28,7 @@ begin
     elsif action <> 'revoke_all' and (named collate "C" ~ '^[a-z0-9][a-z0-9._-]{0,63}$' and named <> 'anonymous') is not true then
         raise invalid_parameter_value using message = 'named must be a valid key name';
     elsif action = 'create' and (cardinality(new_scopes) > 0 and new_scopes <@ allowed) is not true then
-        raise invalid_parameter_value using message = 'new_scopes must be one or more of schedule, read, reveal, operate and users';
+        raise invalid_parameter_value using message = 'new_scopes must be one or more of schedule, read, reveal, operate, users and webhooks';
     elsif action in ('create', 'rotate') and (octet_length(new_hash) = 32 and duration_us between 0 and 315360000000000) is not true then
         raise invalid_parameter_value using message = 'new_hash must have 32 bytes, and duration_us must be from 0 to 3650 days';
     end if;

@@ -1,6 +1,6 @@
 -- Webhooks for tenants
 --
--- Both functions run with the caller's privileges, which need not include the endpoints' URLs and secrets.
+-- The functions run with the caller's privileges, which need not include the endpoints' URLs and secrets.
 
 
 -- Stores a delivery of an application's event for each of the tenant's subscribed endpoints. WebhookEndpoints.SendTx calls it too.
@@ -23,6 +23,7 @@ declare
     now_us constant bigint := extract(epoch from moment) * 1000000;
     is_object boolean;
     event_body bytea;
+    id_suffix bytea;
     subscriber text;
 begin
     deliveries := 0;
@@ -34,7 +35,6 @@ begin
             then 'topic: must have 1 to 255 letters, digits, ''_'', ''.'', '':'', ''/'' and ''-'', and start with a letter or digit'
         when event_topic = any(own_topics) or starts_with(event_topic, 'notifyq.') then 'topic: must not be a topic reserved by notifyq'
         when octet_length(data) > 262144 then 'data: must be at most 256 KiB'
-        when substr(id::text, 15, 1) = '8' then 'id: must not be a version 8 UUID, which is reserved for notifyq events'
     end;
 
     if error is null then
@@ -71,19 +71,23 @@ begin
     event_body := convert_to(format('{"eventId":"%s","type":"%s","timestamp":"%s","data":%s}', event_id, event_topic,
                                     to_char(moment at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"'), data), 'UTF8');
 
+    -- notifyq's own events have IDs of version 8. Without the suffix, the same ID here would block or replace their deliveries.
+    id_suffix := case substr(event_id::text, 15, 1) when '8' then decode('01', 'hex') else '' end;
+
     -- The order keeps two calls with the same ID from deadlocking.
     for subscriber in
         select w.id from {{.Schema}}.tenant_endpoints w
          where w.tenant = event_tenant
            and exists (select from unnest(w.topics) t
-                        where t = event_topic
+                        where t in (event_topic, '@application')
                            or right(t, 1) = '*' and starts_with(event_topic, left(t, -1))
                               and not exists (select from unnest(own_topics) o where starts_with(o, left(t, -1))))
          order by w.id || ''
     loop
-        -- The ID is that of deliveryIDSQL in internal/store.
+        -- The ID is one of deliveryIDsSQL in internal/store.
         insert into {{.Schema}}.webhook_deliveries (id, event_id, endpoint_id, created_at, next_attempt_at, topic, key, body)
-        values (encode(substr(uuid_send(event_id), 1, 6) || substr(sha256(uuid_send(event_id) || uuid_send(subscriber::uuid)), 1, 10), 'hex')::uuid,
+        values (encode(substr(uuid_send(event_id), 1, 6)
+                       || substr(sha256(uuid_send(event_id) || uuid_send(subscriber::uuid) || id_suffix), 1, 10), 'hex')::uuid,
                 event_id, subscriber, moment, moment, event_topic, '', event_body)
         on conflict do nothing;
         deliveries := deliveries + found::integer;
@@ -95,6 +99,64 @@ end $$;
 -- Returns the number of new deliveries. It raises a refusal, because a trigger that ignored the result would commit its change
 -- without the event.
 create or replace function {{.Schema}}.send_webhook(tenant text, topic text, data text, id uuid default null) returns integer
+    language plpgsql set search_path = pg_catalog, pg_temp
+as $$
+declare
+    result record;
+begin
+    select * into result from {{.Schema}}.try_send_webhook(tenant, topic, data, id);
+    if result.error is not null then
+        raise using errcode = result.error_code, message = result.error;
+    end if;
+    return result.deliveries;
+end $$;
+
+
+-- These overloads take json and jsonb. PostgreSQL chooses text for a literal or a parameter without a type.
+create or replace function {{.Schema}}.try_send_webhook(tenant text, topic text, data json, id uuid default null)
+    returns table (event_id uuid, deliveries integer, error_code text, error text)
+    language plpgsql set search_path = pg_catalog, pg_temp
+as $$
+begin
+    return query select * from {{.Schema}}.try_send_webhook(tenant, topic, data::text, id);
+end $$;
+
+
+create or replace function {{.Schema}}.send_webhook(tenant text, topic text, data json, id uuid default null) returns integer
+    language plpgsql set search_path = pg_catalog, pg_temp
+as $$
+begin
+    return {{.Schema}}.send_webhook(tenant, topic, data::text, id);
+end $$;
+
+
+-- The data's text is safe to build only after it is measured. jsonb is at most six times as large as compact text.
+create or replace function {{.Schema}}.try_send_webhook(tenant text, topic text, data jsonb, id uuid default null)
+    returns table (event_id uuid, deliveries integer, error_code text, error text)
+    language plpgsql set search_path = pg_catalog, pg_temp
+as $$
+declare
+    max_bytes constant integer := 262144;
+    too_large constant text := 'data: must be at most 256 KiB';
+begin
+    data := data #> '{}'; -- decompresses a stored value
+    if pg_column_size(data) > 6 * max_bytes + 8 then
+        error := too_large;
+    else
+        select case when m.too_deep then 'data: must be nested at most 256 deep' when m.digits > max_bytes then too_large end
+          into error
+          from {{.Schema}}.measure_json(data, 256) m;
+    end if;
+
+    if error is null then
+        return query select * from {{.Schema}}.try_send_webhook(tenant, topic, data::text, id);
+    else
+        return query select null::uuid, 0, '22023', error;
+    end if;
+end $$;
+
+
+create or replace function {{.Schema}}.send_webhook(tenant text, topic text, data jsonb, id uuid default null) returns integer
     language plpgsql set search_path = pg_catalog, pg_temp
 as $$
 declare

@@ -125,6 +125,7 @@ func (c Config) parseURL() (*url.URL, error) {
 		return nil, invalid("URL", "must begin with https:// if it contains credentials, so that they are not sent in cleartext")
 	}
 
+	u.RawQuery = httpclient.EncodeQuery(u.RawQuery)
 	return u, nil
 }
 

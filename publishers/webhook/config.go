@@ -11,17 +11,17 @@ import (
 	"strings"
 	"time"
 	"unicode"
-	"unicode/utf8"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
+	"github.com/notifyq/notifyq/internal/wire/webhookhttp"
 )
 
 // Default values of Config fields.
 const (
 	DefaultName           = "default"
-	DefaultContentType    = "application/json"
-	DefaultUserAgent      = "notifyq"
+	DefaultContentType    = webhookhttp.DefaultContentType
+	DefaultUserAgent      = webhookhttp.DefaultUserAgent
 	DefaultTimeout        = 15 * time.Second
 	DefaultConnectTimeout = 5 * time.Second
 	DefaultConcurrency    = 10
@@ -129,9 +129,9 @@ func (c Config) validate() error {
 	switch {
 	case len(c.Name) > maxNameBytes:
 		return invalid("Name", "must be at most 255 bytes")
-	case c.Name != "" && !isHeaderSafe(c.Name):
+	case c.Name != "" && !webhookhttp.IsHeaderSafe(c.Name):
 		return invalid("Name", "must be UTF-8 without control characters or surrounding spaces")
-	case c.UserAgent != "" && (!isHeaderSafe(c.UserAgent) || !isASCII(c.UserAgent)):
+	case c.UserAgent != "" && (!webhookhttp.IsHeaderSafe(c.UserAgent) || !isASCII(c.UserAgent)):
 		return invalid("UserAgent", "must be printable ASCII without leading or trailing spaces")
 	case c.Concurrency < 0 || c.Concurrency > maxConcurrency:
 		return invalid("Concurrency", "must be between 0 and 10,000")
@@ -159,14 +159,6 @@ func (c Config) validate() error {
 	return nil
 }
 
-// isHeaderSafe reports whether text survives unchanged as a header value.
-func isHeaderSafe(text string) bool {
-	if text == "" || text != strings.TrimSpace(text) || !utf8.ValidString(text) {
-		return false
-	}
-	return !strings.ContainsFunc(text, unicode.IsControl)
-}
-
 func isASCII(text string) bool {
 	return !strings.ContainsFunc(text, func(r rune) bool { return r > unicode.MaxASCII })
 }
@@ -175,7 +167,7 @@ func isMediaType(text string) bool {
 	if _, _, err := mime.ParseMediaType(text); err != nil {
 		return false
 	}
-	return isHeaderSafe(text) && isASCII(text)
+	return webhookhttp.IsHeaderSafe(text) && isASCII(text)
 }
 
 func invalid(field, rule string) error {

@@ -109,7 +109,7 @@ func (h *harness) handle(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return
 	}
-	if r.Header.Get(headerTopic) == contract.UnroutedTopic {
+	if r.Header.Get("X-Webhook-Topic") == contract.UnroutedTopic {
 		now = notifyqtest.Rejects
 	}
 	switch now {
@@ -118,14 +118,14 @@ func (h *harness) handle(w http.ResponseWriter, r *http.Request) {
 		defer h.mu.Unlock()
 		h.received = append(h.received, notifyq.Event{
 			ID:      uuid.MustParse(r.Header.Get("webhook-id")),
-			Topic:   r.Header.Get(headerTopic),
-			Key:     r.Header.Get(headerKey),
+			Topic:   r.Header.Get("X-Webhook-Topic"),
+			Key:     r.Header.Get("X-Webhook-Key"),
 			Body:    body,
 			Headers: joinValues(r.Header),
 		})
 	case notifyqtest.Rejects: // and echoes the request, as some receivers do
 		w.WriteHeader(http.StatusUnprocessableEntity)
-		_, _ = io.WriteString(w, "bad: "+r.Header.Get(headerKey)+"\n")
+		_, _ = io.WriteString(w, "bad: "+r.Header.Get("X-Webhook-Key")+"\n")
 		_, _ = w.Write(body)
 	default: // Silent and Away; the other behaviours apply only to providers
 		<-r.Context().Done()

@@ -240,7 +240,7 @@ func FuzzTarget(f *testing.F) {
 		if addr, err := netip.ParseAddr(p.url.Hostname()); err == nil {
 			require.True(t, httpclient.Guard{}.Allows(addr))
 		}
-		_, err = p.buildRequest(t.Context(), newEvent("x"))
+		_, err = p.buildRequest(newEvent("x"))
 		require.NoError(t, err)
 	})
 }

@@ -7,28 +7,27 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"strings"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/registration"
-	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/internal/wire/signature"
+	"github.com/notifyq/notifyq/internal/wire/webhookhttp"
 )
 
 // Publisher sends events to one endpoint. It is safe for concurrent use.
 type Publisher struct {
-	cfg             Config // with defaults filled in, without URL and secrets
-	displayName     string // what it prints as
-	url             *url.URL
-	keys            []signature.Key
-	secretValues    [][]byte // values to redact from responses, in addition to the event
-	endpoint        notifyq.Endpoint
-	dialer          *net.Dialer
-	transport       *http.Transport
-	sharesTransport bool         // the transport belongs to a Sender
-	inFlight        atomic.Int64 // requests
+	cfg         Config // with defaults filled in, without URL and secrets
+	displayName string // what it prints as
+	url         *url.URL
+	keys        []signature.Key
+	secrets     []string // to redact from responses
+	endpoint    notifyq.Endpoint
+	dialer      *net.Dialer
+	transport   *http.Transport
+	inFlight    atomic.Int64 // requests
 	settings
 }
 
@@ -36,18 +35,6 @@ type Publisher struct {
 type settings = registration.Slot
 
 var _ notifyq.EndpointPublisher = (*Publisher)(nil)
-
-// secretParts are the path and the query, as they are sent and as a receiver may quote them.
-func secretParts(target *url.URL) [][]byte {
-	parts := [][]byte{[]byte(target.RequestURI()), []byte(target.Path)}
-	for name, values := range target.Query() {
-		parts = append(parts, []byte(name))
-		for _, value := range values {
-			parts = append(parts, []byte(value))
-		}
-	}
-	return parts
-}
 
 // New validates cfg and returns a Publisher without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value. A URL with a non-public address or a local name
@@ -106,11 +93,7 @@ func parseEndpoint(cfg Config) (*Publisher, error) {
 			DisableAfter: cfg.DisableAfter,
 			Schedule:     notifyq.ScheduleWebhooks,
 		},
-		secretValues: secretParts(target),
-	}
-
-	for _, secret := range cfg.Secrets {
-		p.secretValues = append(p.secretValues, []byte(strings.TrimSpace(secret)))
+		secrets: slices.Clone(cfg.Secrets),
 	}
 
 	p.cfg = cfg
@@ -129,24 +112,21 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 		return nil, notifyq.NotSent(fmt.Errorf("webhook: %w", err))
 	}
 
-	tracker := &httpclient.SendTracker{}
-	ctx, cancel := context.WithTimeout(tracker.Watch(ctx), p.cfg.Timeout)
-
 	// A relay sets AttemptedAt, but a direct caller may not.
 	if e.AttemptedAt.IsZero() {
 		e.AttemptedAt = time.Now()
 	}
 
-	req, err := p.buildRequest(ctx, e)
+	req, err := p.buildRequest(e)
 	if err != nil {
-		cancel()
 		return nil, notifyq.Permanent(err)
 	}
 
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.Timeout)
 	a := &attempt{cancel: cancel, done: make(chan error, 1)}
 	go func() {
 		defer cancel()
-		a.done <- p.post(req, tracker, e)
+		a.done <- p.send(ctx, req)
 	}()
 	return a, nil
 }
@@ -163,31 +143,25 @@ func (p *Publisher) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(p.displa
 // LogValue implements slog.LogValuer and returns the same text as String.
 func (p *Publisher) LogValue() slog.Value { return slog.StringValue(p.displayName) }
 
-// post sends a request and reads the response.
-func (p *Publisher) post(req *http.Request, tracker *httpclient.SendTracker, e notifyq.Event) error {
+// send makes one attempt and classifies its result.
+func (p *Publisher) send(ctx context.Context, req *signedRequest) error {
 	p.inFlight.Add(1)
 	defer p.inFlight.Add(-1)
 
-	response, err := p.transport.RoundTrip(req)
+	response, err := post(ctx, p.transport, p.url, req.Header, req.Body)
 	if err != nil {
-		return classifyTransportError(req.Context(), tracker.Begun(), err)
+		return err
 	}
-
-	if isAccepted(response) {
-		drain(response.Body)
-		_ = response.Body.Close()
+	if webhookhttp.Status(response.Status).IsAccepted() {
 		return nil
 	}
 
-	refusal := p.classifyRefusal(response, e, time.Now())
-	_ = response.Body.Close()
-
 	// The connection is idle by now, if reusable. Closing it directly could break a request that has just
 	// taken it, and closing all idle connections can also break requests in flight.
-	if !p.sharesTransport && p.inFlight.Load() == 1 {
+	if p.inFlight.Load() == 1 {
 		p.transport.CloseIdleConnections()
 	}
-	return refusal
+	return p.classifyRefusal(req, response)
 }
 
 // attempt is one request in flight.

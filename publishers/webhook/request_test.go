@@ -54,5 +54,5 @@ func TestErrorOmitsEchoedHeaders(t *testing.T) {
 
 	e := newEvent("x")
 	e.Headers = map[string]string{"Content-Type": "application/xml", "Customer": "ann@example.test"}
-	require.EqualError(t, send(t, newPublisher(t, s.url), e), "webhook: 415 Unsupported Media Type: application/xml for "+echoMark)
+	require.EqualError(t, send(t, newPublisher(t, s.url), e), "webhook: 415 Unsupported Media Type: application/xml for […]")
 }

@@ -1,7 +1,6 @@
 package webhook
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -179,7 +178,7 @@ func TestErrorsContainNoEventData(t *testing.T) {
 	const canary = "+49-151-2345678"
 	s := newSink(t, nil, func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusBadRequest)
-		_, _ = fmt.Fprintf(w, "POST %s: key %s is bad; to=%s; signed %s with %s", r.URL, r.Header.Get(headerKey), canary,
+		_, _ = fmt.Fprintf(w, "POST %s: key %s is bad; to=%s; signed %s with %s", r.URL, r.Header.Get("X-Webhook-Key"), canary,
 			r.Header.Get("webhook-signature"), secret("a"))
 	})
 	e := newEvent(`{"to":"` + canary + `"}`)
@@ -191,47 +190,6 @@ func TestErrorsContainNoEventData(t *testing.T) {
 		require.NotContains(t, fmt.Sprintf("%+v %#v", err, errors.Unwrap(err)), private)
 	}
 	require.ErrorContains(t, err, "webhook: 400 Bad Request: POST […]: key […] is bad; to=[…]")
-}
-
-func TestEchoes(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct{ text, source, want string }{
-		{"", "", ""},
-		{"abc", "abc", "abc"}, // too short to mean anything
-		{"id 7", "7", "id 7"},
-		{"is abcd ok", "abcd", "is […] ok"},
-		{"abcdabcd", "abcd", "[…]"},
-		{"aaaaa", "aaaa", "[…]"},
-		{"abcdefg", "abcdefgh", "abcdefg"}, // seven of eight
-		{"abcdefgh", "abcdefgh", "[…]"},
-		{"x abcdefgh y", "--abcdefgh--", "x […] y"},
-		{"x abcdefghijklm y", "abcdefghi", "x […]jklm y"},
-		{"x abcdefgh y abcdefgh z", "abcdefgh", "x […] y […] z"},
-		{"short", "a much longer source", "short"},
-		{"nothing in common", "0123456789", "nothing in common"},
-	} {
-		require.Equal(t, c.want, withoutEchoes([]byte(c.text), []byte(c.source)), "%+v", c)
-	}
-	// With a megabyte on each side, a quadratic search would not finish.
-	large, other := strings.Repeat("0123456789abcdef", 1<<16), strings.Repeat("fedcba9876543210", 1<<16)
-	require.Equal(t, "x[…]y"+other, withoutEchoes([]byte("x"+large[:4000]+"y"+other), []byte(large)))
-}
-
-func FuzzEchoes(f *testing.F) {
-	f.Add([]byte("x abcdefgh y"), []byte("abcdefgh"))
-	f.Add([]byte("aaaaaaaaaaaa"), []byte("aaaa"))
-	f.Fuzz(func(t *testing.T, text, source []byte) {
-		kept := withoutEchoes(text, source)
-		for i := range len(source) - echoBytes + 1 {
-			window := source[i : i+echoBytes]
-			if !bytes.ContainsFunc(window, func(r rune) bool { return r == utf8.RuneError || strings.ContainsRune(echoMark, r) }) {
-				require.NotContains(t, kept, string(window))
-			}
-		}
-		if len(source) >= shortEchoBytes && len(source) < echoBytes && !strings.ContainsAny(string(source), echoMark) && utf8.Valid(source) {
-			require.NotContains(t, kept, string(source))
-		}
-	})
 }
 
 // The next request finds a new connection after a bad response, and the old one after a good one.
@@ -274,7 +232,7 @@ func TestConnectionIsNotUsedAgainAfterABadResponse(t *testing.T) {
 func TestBadResponsesDoNotAffectOtherRequests(t *testing.T) {
 	t.Parallel()
 	s := newSink(t, nil, func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get(headerTopic) == "bad" {
+		if r.Header.Get("X-Webhook-Topic") == "bad" {
 			w.WriteHeader(http.StatusInternalServerError)
 		}
 	})

@@ -1,9 +1,11 @@
 package webhook
 
 import (
+	"context"
 	"crypto/tls"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"time"
 
 	"github.com/notifyq/notifyq"
@@ -35,7 +37,8 @@ type SenderConfig struct {
 // Sender sends events to the endpoints that tenants own; see [notifyq.TenantWebhooks]. Its requests and SSRF protection
 // are the same as a [Publisher]'s, but all endpoints share one connection pool. It is safe for concurrent use.
 type Sender struct {
-	cfg       Config
+	guard     httpclient.Guard
+	timeout   time.Duration
 	transport *http.Transport
 	settings
 }
@@ -61,25 +64,41 @@ func NewSender(cfg SenderConfig) (*Sender, error) {
 	allowed := registration.Unordered(key, cfg.AllowCIDRs...)
 
 	return &Sender{
-		cfg:       shared,
+		guard:     shared.guard(),
+		timeout:   shared.Timeout,
 		transport: transport,
 		settings:  registration.NewSlot(func() registration.Setting { return allowed }),
 	}, nil
 }
 
-// Publisher implements [notifyq.WebhookSender].
-func (s *Sender) Publisher(url string, secrets []string) (notifyq.Publisher, error) {
-	cfg := s.cfg
-	cfg.URL = url
-	cfg.Secrets = secrets
-	p, err := parseEndpoint(cfg)
+// CheckURL implements [notifyq.WebhookSender].
+func (s *Sender) CheckURL(url string) error {
+	_, err := s.target(url)
+	return err
+}
+
+// target words its errors for a tenant, who cannot see the sender's configuration.
+func (s *Sender) target(rawURL string) (*url.URL, error) {
+	target, rule := s.guard.Target(rawURL)
+	if rule == httpclient.RuleNotPublic {
+		rule = "must point to the public internet, or to a private range that is allowed"
+	}
+	if rule != "" {
+		return nil, &notifyq.InvalidError{Field: "URL", Rule: rule}
+	}
+	return target, nil
+}
+
+// Send implements [notifyq.WebhookSender]. It reads up to 4 KB of a failure's body. Its errors never include the URL.
+func (s *Sender) Send(ctx context.Context, r notifyq.WebhookRequest) (notifyq.WebhookResponse, error) {
+	target, err := s.target(r.Endpoint.URL)
 	if err != nil {
-		return nil, err
+		return notifyq.WebhookResponse{}, notifyq.NotSent(err)
 	}
 
-	p.transport = s.transport
-	p.sharesTransport = true
-	return p, nil
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	return post(ctx, s.transport, target, r.Header, r.Body)
 }
 
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.

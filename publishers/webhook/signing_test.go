@@ -2,7 +2,6 @@ package webhook
 
 import (
 	"bytes"
-	"io"
 	"net"
 	"net/http"
 	"strconv"
@@ -71,10 +70,10 @@ func TestRequestDependsOnlyOnAttempt(t *testing.T) {
 	p := newPublisher(t, "http://127.0.0.1:9999/")
 	e := newEvent("{}")
 	e.AttemptedAt = time.Unix(1614265330, 900)
-	first, err := p.buildRequest(t.Context(), e)
+	first, err := p.buildRequest(e)
 	require.NoError(t, err)
 	e.AttemptedAt = e.AttemptedAt.Add(time.Second)
-	second, err := p.buildRequest(t.Context(), e)
+	second, err := p.buildRequest(e)
 	require.NoError(t, err)
 	one, two := map[string][]string(first.Header), map[string][]string(second.Header)
 	require.Equal(t, []string{"1614265330"}, one["webhook-timestamp"])
@@ -83,9 +82,7 @@ func TestRequestDependsOnlyOnAttempt(t *testing.T) {
 	require.Equal(t, one["webhook-id"], two["webhook-id"])
 
 	copy(e.Body, "!!") // the caller may reuse it after Wait, while the transport still reads
-	body, err := io.ReadAll(first.Body)
-	require.NoError(t, err)
-	require.Equal(t, "{}", string(body))
+	require.Equal(t, "{}", string(first.Body))
 }
 
 func TestRotationSignsWithEverySecret(t *testing.T) {

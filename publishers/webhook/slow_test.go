@@ -200,7 +200,7 @@ func TestHangingRequestsDoNotHoldUpOthers(t *testing.T) {
 	t.Parallel()
 	hung := make(chan struct{}, 20)
 	s := newSink(t, nil, func(_ http.ResponseWriter, r *http.Request) {
-		if r.Header.Get(headerTopic) == "hang" {
+		if r.Header.Get("X-Webhook-Topic") == "hang" {
 			hung <- struct{}{}
 			<-r.Context().Done()
 		}

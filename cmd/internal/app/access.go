@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -9,8 +10,11 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/console"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/portallink"
+	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -92,4 +96,24 @@ func (n *Node) consoleSessions() *store.ConsoleSessions {
 		return nil
 	}
 	return store.NewConsoleSessions(n.pool, n.cfg.Settings.DatabaseSchema)
+}
+
+// portalConfig returns nil if the portal is off.
+func (n *Node) portalConfig() *portallink.Config {
+	s := n.cfg.Settings
+	if !s.HasPortal {
+		return nil
+	}
+
+	return &portallink.Config{
+		URL:  s.PublicURL + standalone.PortalPath,
+		Used: store.NewConsoleSessions(n.pool, s.DatabaseSchema),
+		Portal: console.PortalOptions{
+			Name:    cmp.Or(s.SenderNames[""], "Your application"), // only -dev can have none
+			URL:     s.Portal.URL,
+			LogoURL: s.Portal.LogoURL,
+			Color:   s.Portal.Color,
+			Logger:  n.log,
+		},
+	}
 }

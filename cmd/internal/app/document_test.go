@@ -137,7 +137,7 @@ func TestOpenAPIDocumentCoversTheWholeProcess(t *testing.T) {
 func TestReferenceMatchesRoutes(t *testing.T) {
 	t.Parallel()
 	// With ENCRYPTION_KEYS, the routes of webhook endpoints are open to tenants.
-	environ := append(fast(dbtest.New(t)), "USERS=true", "ENCRYPTION_KEYS=MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=")
+	environ := append(fast(dbtest.New(t)), append(portalSettings(), "USERS=true")...)
 	document := documented(t, openNode(t, environ...))
 	var table strings.Builder
 	table.WriteString("| Request | Action | Details |\n|---|---|---|\n")

@@ -29,7 +29,8 @@ const createHelp = `notifyq-api keys create generates a key and prints it to sta
 NAME identifies the key in logs and in the audit log. Use up to 64 lowercase letters, digits and ._- characters.
 
   -tenant TENANT  the tenant whose jobs the key can access; '*' for all tenants, or '' if you have no tenants
-  -scopes SCOPES  one or more of schedule, read, reveal, operate, users and tenants, joined by +; tenants needs -tenant '*'
+  -scopes SCOPES  one or more of schedule, read, reveal, operate, users, webhooks and tenants, joined by +;
+                  tenants needs -tenant '*'
   -expires TIME   the key's lifetime, such as 90d or 12h (default: valid until revoked)
   -reason TEXT    the reason to record in the audit log
 `

@@ -334,6 +334,7 @@ func (n *Node) apiRoutes() (http.Handler, error) {
 		SenderName: s.SenderName,
 		Docs:       s.Docs,
 		Console:    n.consoleSessions(),
+		Portal:     n.portalConfig(),
 		Health:     n.health,
 		Metrics:    n.metrics,
 		Reports:    webhooks,

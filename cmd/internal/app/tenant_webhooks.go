@@ -1,9 +1,11 @@
 package app
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/cmd/internal/headertemplate"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/publishers/webhook"
 )
@@ -26,13 +28,23 @@ func tenantWebhooks(s settings.Settings) (*notifyq.TenantWebhooks, error) {
 
 	relay := webhookRelay(s)
 	relay.MaxAttempts = s.WebhookMaxAttempts
-	return &notifyq.TenantWebhooks{
+	webhooks := &notifyq.TenantWebhooks{
 		EncryptionKeys: s.EncryptionKeys,
 		Sender:         sender,
 		Topics:         s.TenantWebhookTopics,
+		Body:           s.TenantWebhookBody,
 		Relay:          relay,
 		Retention:      time.Duration(s.TenantWebhookRetentionDays) * day,
-	}, nil
+	}
+
+	if s.TenantWebhookHeaders != "" {
+		headers, err := headertemplate.Parse(s.TenantWebhookHeaders)
+		if err != nil {
+			return nil, fmt.Errorf("TENANT_WEBHOOK_HEADERS: %w", err)
+		}
+		webhooks.Headers = headers.Render
+	}
+	return webhooks, nil
 }
 
 // webhookRelay returns the configuration that the operator's and the tenants' relays share.

@@ -1,7 +1,10 @@
 package app
 
 import (
+	"crypto/hmac"
+	"crypto/sha256"
 	"encoding/base64"
+	"encoding/hex"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -26,7 +29,7 @@ func TestTenantWebhooksIgnoreTheOperatorsAllowList(t *testing.T) {
 		s.EncryptionKeys = keys
 		cfg, err := tenantWebhooks(s)
 		require.NoError(t, err)
-		_, err = cfg.Sender.Publisher("http://127.0.0.1/hooks", keys) // does not connect
+		err = cfg.Sender.CheckURL("http://127.0.0.1/hooks") // does not connect
 		require.Equal(t, allowed, err == nil)
 	}
 }
@@ -50,17 +53,26 @@ func TestBlockedRangesReachBothKindsOfWebhook(t *testing.T) {
 
 	tenants, err := tenantWebhooks(s)
 	require.NoError(t, err)
-	_, err = tenants.Sender.Publisher(s.WebhookURL, keys)
+	err = tenants.Sender.CheckURL(s.WebhookURL)
 	require.ErrorContains(t, err, "must point to the public internet")
 }
 
-func TestWorkerWithoutProviderSendsTheApplicationsWebhooks(t *testing.T) {
+func TestWorkerWithoutProviderSendsTheApplicationsWebhooksInItsOwnFormat(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	db := dbtest.New(t)
 
 	var received buffer
-	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(&received, r.Body) }))
+	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		mac := hmac.New(sha256.New, []byte("her canary secret"))
+		mac.Write(body)
+		if r.Header.Get("X-Hub-Signature-256") != "sha256="+hex.EncodeToString(mac.Sum(nil)) {
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		_, _ = received.Write(body)
+	}))
 	defer receiver.Close()
 
 	shared := []string{
@@ -70,14 +82,15 @@ func TestWorkerWithoutProviderSendsTheApplicationsWebhooks(t *testing.T) {
 		"ENCRYPTION_KEYS=" + strings.Repeat("A", 43),
 		"TENANT_WEBHOOK_ALLOW_CIDRS=127.0.0.0/8",
 	}
-	api := launch(t, settings.RoleAPI, append(shared, "TENANT_WEBHOOK_TOPICS=invoice.paid")...)
-	worker := launch(t, settings.RoleWorker, shared...)
+	api := launch(t, settings.RoleAPI, append(shared, "TENANT_WEBHOOK_TOPICS=invoice.paid", "TENANT_WEBHOOK_BODY=data")...)
+	const headers = `TENANT_WEBHOOK_HEADERS=X-Hub-Signature-256: sha256={{hmac "sha256" .Secret .Body | hex}}`
+	worker := launch(t, settings.RoleWorker, append(shared, headers)...)
 	for _, p := range []*running{api, worker} {
 		until(t, "it is ready", func() bool { code, _ := p.get("/readyz"); return code == http.StatusOK })
 	}
 
 	create := func(events string) int {
-		body := `{"name": "crm", "url": "` + receiver.URL + `", "events": ` + events + `}`
+		body := `{"name": "crm", "secret": "her canary secret", "url": "` + receiver.URL + `", "events": ` + events + `}`
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+api.address+"/webhook-endpoints", strings.NewReader(body))
 		require.NoError(t, err)
 		request.Header.Set("Content-Type", "application/json")
@@ -96,7 +109,7 @@ func TestWorkerWithoutProviderSendsTheApplicationsWebhooks(t *testing.T) {
 	const data = `{"text": "canary"}`
 	_, err := db.Pool.Exec(t.Context(), "select "+db.Schema+".send_webhook('', 'invoice.paid', $1)", data)
 	require.NoError(t, err)
-	until(t, "the event arrives", func() bool { return strings.Contains(received.String(), `"data":`+data) })
+	until(t, "the event arrives", func() bool { return received.String() == data })
 
 	health, err := client.Health(t.Context(), notifyq.HealthParams{})
 	require.NoError(t, err)

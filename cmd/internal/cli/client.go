@@ -27,8 +27,9 @@ type client struct {
 	keyFrom string // the key's source, for error messages
 	http    *http.Client
 
-	// header holds the headers of the last response.
-	header http.Header
+	// These are from the last response.
+	statusCode int
+	header     http.Header
 
 	// onWarning receives the warning member of each response that has one.
 	onWarning func(text string)
@@ -209,6 +210,7 @@ func (c *client) open(ctx context.Context, method, path, mediaType string, body 
 	}
 
 	c.header = response.Header
+	c.statusCode = response.StatusCode
 	if response.StatusCode/100 == 2 {
 		return response, nil
 	}

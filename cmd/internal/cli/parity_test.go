@@ -132,6 +132,7 @@ var operations = [][4]string{
 	{"WebhookEndpoints.RotateSecret", "POST /webhook-endpoints/{name}/rotate-secret", "webhooks rotate", "/webhooks/{name}/rotate"},
 	{"WebhookEndpoints.SendTest", "POST /webhook-endpoints/{name}/test", "webhooks test", "/webhooks/{name}/test"},
 	{"WebhookEndpoints.Deliveries", "GET /webhook-endpoints/{name}/deliveries", "webhooks deliveries", "/webhooks/{name}"},
+	{"WebhookEndpoints.Delivery", "GET /webhook-endpoints/{name}/deliveries/{eventId}", "webhooks delivery", "/webhooks/{name}"},
 	{"WebhookEndpoints.Replay", "POST /webhook-endpoints/{name}/replay", "webhooks replay", "/webhooks/{name}/replay"},
 	{"ListParked", "GET /events/parked", "events", "/receivers/events"},
 	{"ListBlocked", "GET /events/blocked", "events -blocked", "/receivers/blocked"},

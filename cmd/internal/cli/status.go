@@ -370,8 +370,11 @@ func (h *health) problemsToPrint() (problems []problem, omitted int) {
 
 func (s *screen) printProblems(report *health, recent []redrive) {
 	problems, omitted := report.problemsToPrint()
-	if len(problems) == 0 {
+	switch {
+	case len(problems) == 0 && len(report.Reminders) == 0:
 		s.printHeadline(green, "OK", ": no problems found.")
+	case len(problems) == 0:
+		s.printHeadline(green, "OK", ": nothing is urgent.")
 	}
 
 	for _, p := range problems {

@@ -3,13 +3,10 @@ package cli
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"flag"
-	"fmt"
-	"maps"
 	"net/http"
 	"net/url"
-	"strconv"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,13 +16,16 @@ import (
 func webhooksCommand() command {
 	return command{
 		name:    "webhooks",
-		args:    "[list | create|show|update|delete|enable|disable|rotate|test|deliveries|replay NAME]",
+		args:    "[list | create|show|update|delete|enable|disable|rotate|test|deliveries|delivery|replay NAME]",
 		summary: "list webhook endpoints, or manage a tenant's endpoint",
-		details: "create and rotate print the signing secret, which cannot be retrieved later. replay resends past deliveries. " +
-			"Without -events, or with *, a new endpoint gets all of notifyq's events and none of the application's. " +
-			"That is refused if the application offers only its own topics.",
+		details: "create and rotate print the signing secret, which cannot be retrieved later. delivery shows an event's request\n" +
+			"body and attempts. replay resends past deliveries.\n" +
+			"create with -secret-file keeps a receiver's existing secret. Repeating it changes nothing. It exits with 4 if the\n" +
+			"endpoint exists with other settings. A new URL needs -headers-file or -no-headers if the endpoint has headers.\n" +
+			"-events @application selects all of the application's topics. Without -events, or with *, a new endpoint gets all of\n" +
+			"notifyq's events and none of the application's. That is refused if the application offers only its own topics.",
 		example: "notifyq webhooks create crm -tenant acme -to https://example.com/hooks -reason onboarding",
-		access:  "the scope operate",
+		access:  "the scope operate or webhooks. delivery also accepts reveal",
 		prepare: func(flags *flag.FlagSet) runFunc {
 			c := &webhookCall{reason: bindReason(flags), query: url.Values{}}
 			flags.StringVar(&c.tenant, "tenant", "", "the `tenant` that owns the endpoint; defaults to the key's")
@@ -33,8 +33,12 @@ func webhooksCommand() command {
 			flags.BoolVar(&c.all, "all", false, "list the endpoints of all tenants")
 			flags.StringVar(&c.to, "to", "", "create, update: the `URL` that receives events")
 			flags.StringVar(&c.topics, "events", "", "create, update: comma-separated `topics` to send, such as invoice.*")
+			flags.StringVar(&c.secretFile, "secret-file", "", "create: `file` containing the receiver's existing secret, or - for stdin")
+			flags.StringVar(&c.headersFile, "headers-file", "", "create, update: `file` with a line \"Name: value\" for each header, or - for stdin")
+			flags.BoolVar(&c.noHeaders, "no-headers", false, "update: remove the endpoint's headers")
+			flags.StringVar(&c.format, "body", "", "create: the `format` of the application's events: envelope or data; defaults to the server's")
 			flags.DurationVar(&c.overlap, "overlap", 24*time.Hour, "rotate: how long the replaced secret also signs")
-			flags.StringVar(&c.event, "event", "", "deliveries, replay: only the event with this `ID`")
+			flags.StringVar(&c.event, "event", "", "deliveries, delivery, replay: only the event with this `ID`")
 			flags.StringVar(&c.state, "state", "", "deliveries, replay: only this `state`: pending, published, parked or unpublished (pending and parked)")
 			bindTime(flags, &c.since, "since", "deliveries, replay: only events since this `time`, such as 2h")
 			bindTime(flags, &c.until, "until", "deliveries, replay: only events before this `time`")
@@ -67,6 +71,11 @@ type webhookCall struct {
 	yes      bool
 	reason   *string
 	query    url.Values
+
+	format      string
+	secretFile  string
+	headersFile string
+	noHeaders   bool
 }
 
 func (c *webhookCall) run(ctx context.Context, flags *flag.FlagSet, args []string) error {
@@ -81,6 +90,7 @@ func (c *webhookCall) run(ctx context.Context, flags *flag.FlagSet, args []strin
 		"rotate":     c.rotate,
 		"test":       c.test,
 		"deliveries": c.deliveries,
+		"delivery":   c.delivery,
 		"replay":     c.replay,
 	}
 
@@ -99,14 +109,14 @@ func (c *webhookCall) run(ctx context.Context, flags *flag.FlagSet, args []strin
 		c.name = args[1]
 	}
 
-	if err := rejectEmpty(flags, "tenant", "to", "events", "event", "state", "since", "until"); err != nil {
+	if err := rejectEmpty(flags, "tenant", "to", "events", "event", "state", "since", "until", "secret-file", "headers-file", "body"); err != nil {
 		return err
 	}
 	if err := checkWebhookFlags(flags, action); err != nil {
 		return err
 	}
 
-	readOnly := action == "list" || action == "show" || action == "deliveries"
+	readOnly := slices.Contains([]string{"list", "show", "deliveries", "delivery"}, action)
 	if !readOnly {
 		if err := c.requireReason(ctx, c.reason); err != nil {
 			return err
@@ -139,16 +149,20 @@ func checkWebhookFlags(flags *flag.FlagSet, action string) error {
 	)
 
 	usedBy := map[string]string{
-		"all":       "list",
-		"no-tenant": "create",
-		"to":        settings,
-		"events":    settings,
-		"overlap":   "rotate",
-		"limit":     "deliveries",
-		"event":     filter,
-		"state":     filter,
-		"since":     filter,
-		"until":     filter,
+		"all":          "list",
+		"no-tenant":    "create",
+		"to":           settings,
+		"events":       settings,
+		"overlap":      "rotate",
+		"limit":        "deliveries",
+		"secret-file":  "create",
+		"body":         "create",
+		"headers-file": settings,
+		"no-headers":   "update",
+		"event":        "deliveries, delivery and replay",
+		"state":        filter,
+		"since":        filter,
+		"until":        filter,
 	}
 
 	var err error
@@ -182,6 +196,13 @@ func (e *webhookEndpoint) topics() string {
 		return "all of notifyq's"
 	}
 	return strings.Join(*e.Events, ", ")
+}
+
+func (e *webhookEndpoint) headerNames() string {
+	if e.HeaderNames == nil {
+		return ""
+	}
+	return strings.Join(*e.HeaderNames, ", ")
 }
 
 func (c *webhookCall) stateOf(endpoint *webhookEndpoint) string {
@@ -235,6 +256,8 @@ func (c *webhookCall) describe(ctx context.Context) error {
 		"Owner", endpoint.owner(),
 		"URL", endpoint.URL,
 		"Events", endpoint.topics(),
+		"Headers", endpoint.headerNames(),
+		"Body", endpoint.Body,
 		"State", c.stateOf(&endpoint),
 		"Failures", formatNumber(int(endpoint.Failures)),
 	)
@@ -242,11 +265,14 @@ func (c *webhookCall) describe(ctx context.Context) error {
 }
 
 type webhookRequest struct {
-	Name           string   `json:"name,omitempty"`
-	URL            string   `json:"url,omitempty"`
-	Events         []string `json:"events,omitempty"`
-	OverlapSeconds *float64 `json:"overlapSeconds,omitempty"`
-	Reason         string   `json:"reason"`
+	Name           string            `json:"name,omitempty"`
+	URL            string            `json:"url,omitempty"`
+	Events         []string          `json:"events,omitempty"`
+	Secret         string            `json:"secret,omitempty"`
+	Headers        map[string]string `json:"headers,omitzero"` // an empty map removes them
+	Body           string            `json:"body,omitempty"`
+	OverlapSeconds *float64          `json:"overlapSeconds,omitempty"`
+	Reason         string            `json:"reason"`
 }
 
 func (c *webhookCall) body() webhookRequest {
@@ -264,21 +290,65 @@ func (c *webhookCall) create(ctx context.Context) error {
 		c.query.Set("noTenant", "true")
 	}
 
-	var endpoint webhookEndpoint
+	if c.secretFile == "-" && c.headersFile == "-" {
+		return usageError("only one of -secret-file and -headers-file can read stdin")
+	}
+
+	secret, err := c.readSecret()
+	if err != nil {
+		return err
+	}
+
+	headers, err := c.readHeaders()
+	if err != nil {
+		return err
+	}
+
 	body := c.body()
 	body.Name = c.name
+	body.Secret = secret
+	body.Headers = headers
+	body.Body = c.format
+
+	var endpoint webhookEndpoint
 	raw, err := c.post(ctx, withWebhookQuery("", c.query), body, &endpoint)
 	if err != nil {
 		return err
 	}
-	return c.printResult(raw, "Endpoint created. "+storeSecret, endpoint.Secret)
+
+	switch {
+	case secret == "":
+		return c.printResult(raw, "Endpoint created. "+storeSecret, endpoint.Secret)
+	case c.statusCode == http.StatusCreated:
+		return c.printResult(raw, "Endpoint "+c.name+" created with the given secret.")
+	default:
+		return c.printResult(raw, "Endpoint "+c.name+" already exists with this secret and these settings. Nothing was changed.")
+	}
 }
 
 func (c *webhookCall) update(ctx context.Context) error {
-	if c.to == "" && c.topics == "" {
-		return usageError("update needs -to or -events")
+	if c.to == "" && c.topics == "" && c.headersFile == "" && !c.noHeaders {
+		return usageError("update needs -to, -events, -headers-file or -no-headers")
 	}
-	raw, err := c.request(ctx, http.MethodPatch, c.path(""), c.body(), &struct{}{})
+	if c.headersFile != "" && c.noHeaders {
+		return usageError("-headers-file cannot be combined with -no-headers")
+	}
+
+	headers, err := c.readHeaders()
+	if err != nil {
+		return err
+	}
+	if c.headersFile != "" && len(headers) == 0 { // the command that wrote it may have failed
+		return usageError("-headers-file is empty: use -no-headers to remove the headers")
+	}
+
+	body := c.body()
+	body.Headers = headers
+	if c.noHeaders {
+		body.Headers = map[string]string{}
+	}
+
+	raw, err := c.request(ctx, http.MethodPatch, c.path(""), body, &struct{}{})
 	if err != nil {
 		return err
 	}
@@ -324,93 +394,7 @@ func (c *webhookCall) test(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return c.printResult(raw, "Test event "+d.EventID+" queued. notifyq webhooks deliveries shows the result.")
-}
-
-// filter returns the parameters that select deliveries.
-func (c *webhookCall) filter() (map[string]string, error) {
-	since, err := c.parseTime("-since", c.since)
-	if err != nil {
-		return nil, err
-	}
-
-	until, err := c.parseTime("-until", c.until)
-	if err != nil {
-		return nil, err
-	}
-
-	params := map[string]string{
-		"eventId": c.event,
-		"state":   c.state,
-		"since":   string(since),
-		"until":   string(until),
-	}
-	maps.DeleteFunc(params, func(_, value string) bool { return value == "" })
-	return params, nil
-}
-
-func (c *webhookCall) deliveries(ctx context.Context) error {
-	filter, err := c.filter()
-	if err != nil {
-		return err
-	}
-
-	for name, value := range filter {
-		c.query.Set(name, value)
-	}
-
-	c.query.Set("limit", strconv.Itoa(c.limit))
-	var page items[json.RawMessage]
-	if _, err := c.get(ctx, c.path("/deliveries"), &page); err != nil {
-		return err
-	}
-
-	if page.NextCursor != "" {
-		defer c.warn("More deliveries match. Raise -limit, or use -until.")
-	}
-
-	header := []column{
-		{name: "EVENT"},
-		{name: "TOPIC"},
-		{name: "STATE"},
-		{name: "FAILURES"},
-		{name: "CREATED"},
-		{name: "LAST ERROR"},
-	}
-	return printItems(c.session, page.Items, "No deliveries match.", header, func(d *api.WebhookDelivery) []string {
-		return []string{d.EventID, d.Topic, d.State, formatNumber(d.Failures), c.ago(d.CreatedAt.Time), truncate(string(d.LastError), 80)}
-	})
-}
-
-func (c *webhookCall) replay(ctx context.Context) error {
-	body, err := c.filter()
-	if err != nil {
-		return err
-	}
-	if c.event == "" && c.state == "" && c.since == "" {
-		return usageError("replay needs -event, -state or -since")
-	}
-	body["reason"] = *c.reason
-
-	total := 0
-	for {
-		var step api.ReplayedWebhook
-		if _, err := c.post(ctx, c.path("/replay"), body, &step); err != nil {
-			if total > 0 {
-				return partialFailure(err, countNoun(total, "event")+" queued to be resent so far")
-			}
-			return err
-		}
-
-		total += step.Replayed
-		if step.NextCursor == "" {
-			break
-		}
-		body["cursor"] = string(step.NextCursor)
-	}
-
-	raw := fmt.Appendf(nil, `{"replayed":%d}`, total)
-	return c.printResult(raw, countNoun(total, "event")+" queued to be resent.")
+	return c.printResult(raw, "Test event "+d.EventID+" queued. notifyq webhooks delivery -event shows the result.")
 }
 
 // partialFailure adds to err what was done before it occurred.

@@ -1,6 +1,10 @@
 package cli
 
 import (
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -24,8 +28,7 @@ func TestWebhooksManagesATenantsEndpoint(t *testing.T) {
 		{"enable crm", "crm is enabled"},
 		{"test crm", "queued"},
 		{"deliveries crm -state pending", "webhook.test"},
-		{"replay crm -state pending", "1 event queued"},
-		{"replay crm -state unpublished", "1 event queued"},
+		{"replay crm -state pending", "0 events queued"}, // only its ID resends a test
 	} {
 		require.Contains(t, l.ok(t, args(step[0])...), step[1])
 	}
@@ -58,6 +61,11 @@ func TestWebhooksListsAndResendsTheApplicationsEvents(t *testing.T) {
 
 	require.Contains(t, l.ok(t, args("replay crm -event "+id)...), "1 event queued")
 	require.Regexp(t, id+` +invoice\.paid +pending`, l.ok(t, args("deliveries crm")...))
+	require.Contains(t, l.ok(t, args("delivery crm -event "+id)...), `"data":{}`)
+
+	for _, state := range []string{"pending", "unpublished"} {
+		require.Contains(t, l.ok(t, args("replay crm -state "+state)...), "1 event queued")
+	}
 }
 
 func TestWebhooksWarnsThatAWildcardOmitsTheApplicationsEvents(t *testing.T) {
@@ -69,4 +77,74 @@ func TestWebhooksWarnsThatAWildcardOmitsTheApplicationsEvents(t *testing.T) {
 		output := l.ok(t, strings.Fields("webhooks "+line+" -tenant acme -reason r")...)
 		require.Contains(t, output, "will not receive topics such as invoice.paid")
 	}
+}
+
+func TestWebhooksImportsAnEndpointWithoutShowingItsSecrets(t *testing.T) {
+	testlevel.Slow(t)
+	t.Parallel()
+	l := newLive(t, "invoice.paid")
+	headers := filepath.Join(t.TempDir(), "headers")
+	require.NoError(t, os.WriteFile(headers, []byte("Authorization: Bearer private\r\n\r\nX-Shop:7\r\n"), 0o600))
+
+	const name = "My CRM? 100%"
+	create := "create -to https://example.test/a -events @application -body data -headers-file " + headers + " -secret-file "
+	for _, step := range []struct {
+		line, stdin string
+		code        int
+		want        string
+	}{
+		{create + "-", "\n", exitUsage, "is empty"},
+		{create + "private", "", exitUsage, "cannot be read"},
+		{create + "- -headers-file -", "private", exitUsage, "only one"},
+		{create + "-", "private\r\n", exitDone, "created with the given secret"},
+		{create + "-", "private", exitDone, "Nothing was changed"},
+		{create + "-", "private2", exitForbidden, "already has"},
+		{"show", "", exitDone, "Authorization, X-Shop"},
+		{"update -to https://example.test/b", "", exitUsage, "headers"},
+		{"update -headers-file -", "", exitUsage, "-no-headers"},
+		{"update -headers-file -", "Bearer private", exitUsage, "line 1"},
+		{"update -headers-file -", "A: private\na: private", exitUsage, "line 2"},
+		{"update -secret-file -", "private", exitUsage, "only to create"},
+		{"update -to https://example.test/b -headers-file -", "X-Key: private", exitDone, "updated"},
+		{"show -o json", "", exitDone, `"headerNames":["X-Key"],"body":"data"`},
+		{"update -no-headers", "", exitDone, "updated"},
+		{"show -o json", "", exitDone, `"headerNames":[]`},
+		{"delivery", "", exitUsage, "needs -event"},
+		{"delivery -event 019b0000-0000-7000-8000-000000000017", "", exitNotFound, "unknown"},
+	} {
+		args := append(strings.Fields("webhooks "+step.line+" -tenant acme -reason r"), name)
+		got := l.call(t, Program{Args: args, Stdin: strings.NewReader(step.stdin)})
+		require.Equal(t, step.code, got.code, "%s: %+v", step.line, got)
+		require.Contains(t, got.out+got.err, step.want)
+		require.NotContains(t, got.out+got.err, "private")
+	}
+}
+
+func TestWebhooksShowsADeliveryWithItsAttempts(t *testing.T) {
+	t.Parallel()
+	f := &fake{Server: httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write([]byte(`{"eventId":"e","requestBody":"{\"total\":1}","attempts":[
+			{"at":"2026-01-01T00:00:00Z","status":null,"durationSeconds":10,"error":"timeout"},
+			{"at":"2026-01-01T00:01:00Z","status":422,"durationSeconds":0.25,"response":"no title\r\n\u001b[2JAttempt"}]}`))
+	}))}
+	t.Cleanup(f.Close)
+
+	out := f.run(t, "webhooks", "delivery", "crm", "-event", "e").out
+	require.Contains(t, out, "Request body:\n  {\"total\":1}\n")
+	require.Contains(t, out, "no response after 10.000 s\n  timeout\n")
+	require.Contains(t, out, "422 after 0.250 s\n  no title\n  ")
+	require.NotContains(t, out, "\x1b")
+}
+
+func FuzzParseHeaders(f *testing.F) {
+	f.Add("Authorization: Basic a:b\r\n\nX-Shop:7")
+	f.Add("a: 1\nA: 2")
+	f.Fuzz(func(t *testing.T, text string) {
+		headers, _ := parseHeaders(text)
+		for name, value := range headers {
+			again, err := parseHeaders(name + ": " + value)
+			require.NoError(t, err)
+			require.Equal(t, map[string]string{name: value}, again)
+		}
+	})
 }

@@ -68,6 +68,11 @@ func (s screen) printWelcome(set settings.Settings, base string, hasSamples bool
 		s.printLine("\nWeb console: %s/console/", base)
 	}
 
+	if set.HasPortal {
+		s.printLine("\nGet a link to a customer's webhook portal:\n")
+		s.printLine(`  curl -sS '%s/webhook-portal-links?tenant=acme' -H 'Content-Type: application/json' -d '{"actor":"u1"}'`, base)
+	}
+
 	if set.Docs {
 		s.printLine("\nAPI documentation: %s/docs and %s/openapi.json", base, base)
 	}

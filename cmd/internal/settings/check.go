@@ -49,7 +49,8 @@ func (c *checker) check() {
 	c.checkUsers()
 	c.checkTemplatesDir()
 	c.checkPublicURL()
-	c.checkWebhookTopics()
+	c.checkTenantWebhooks()
+	c.checkPortal()
 	c.requireIf(len(s.Reports.TwilioTokens) > 0, "PUBLIC_URL", "is required with REPORTS_TWILIO_TOKEN, because Twilio signs the URL")
 
 	if c.valid("WORKER_BATCH_SIZE", "WORKER_CONCURRENCY") && s.WorkerBatchSize > 0 && s.WorkerBatchSize < s.WorkerConcurrency {

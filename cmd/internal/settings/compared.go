@@ -21,6 +21,9 @@ func (s Settings) Compared(role Role) []notifyq.Setting {
 	blocked := slices.SortedFunc(slices.Values(s.BlockCIDRs), netip.Prefix.Compare)
 	all = append(all, notifyq.Setting{Name: "BLOCK_CIDRS", Value: joinCommas(blocked)})
 
+	if s.TenantWebhookHeaders != "" && role == RoleWorker {
+		all = append(all, s.comparedHeaders())
+	}
 	if s.Users && role == RoleWorker {
 		all = append(all, notifyq.Setting{Name: "USERS_RETENTION_DAYS", Value: strconv.Itoa(s.UsersRetentionDays)})
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
+	"github.com/notifyq/notifyq/internal/base/brand"
 	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/message"
@@ -145,7 +146,12 @@ type Settings struct {
 	TenantWebhookAllowCIDRs    []netip.Prefix
 	TenantWebhookRetentionDays int
 	TenantWebhookTopics        []string
-	WebhooksOnly               bool // a worker with encryption keys, and neither a provider nor a broker
+	TenantWebhookBody          notifyq.WebhookBody
+	TenantWebhookHeaders       string // valid for headertemplate.Parse
+	WebhooksOnly               bool   // a worker with encryption keys, and neither a provider nor a broker
+
+	HasPortal bool
+	Portal    brand.Brand // without its name, which is in SenderNames
 
 	RetentionDays            int // 0 keeps them forever
 	ArchiveDir               string

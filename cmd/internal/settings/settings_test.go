@@ -28,7 +28,7 @@ func TestDefaultsAreTheContract(t *testing.T) {
 		require.Equal(t, Settings{
 			DatabaseURL: "postgres://u:canary@h/db", DatabaseSchema: "notifyq", DatabaseHints: notifyq.HintsAuto, DatabasePoolMax: 10,
 			Host: "127.0.0.1", Port: 3000, LogLevel: slog.LevelInfo, Docs: true, Console: true,
-			APIMemoryMB: 128, APIMaxConnections: 4096, TenantWebhookRetentionDays: 30, UsersRetentionDays: 90,
+			APIMemoryMB: 128, APIMaxConnections: 4096, TenantWebhookRetentionDays: 30, TenantWebhookBody: "envelope", UsersRetentionDays: 90,
 			Channels:   []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush},
 			MaxRetries: 999, AmbiguousPolicy: notifyq.AmbiguousRetry, RecipientForms: FormsApart,
 			WorkerConcurrency: 10, WorkerPayloadMemoryMB: 32, WorkerPollInterval: time.Second, WorkerShutdownTimeout: 10 * time.Second,
@@ -60,6 +60,7 @@ func TestEverySettingReachesItsField(t *testing.T) {
 		"WEBHOOK_URL=http://10.1.2.3/w", "WEBHOOK_SECRET=" + secret + "," + other, "WEBHOOK_POLL_INTERVAL_MS=14",
 		"WEBHOOK_TIMEOUT_MS=15", "WEBHOOK_MAX_ATTEMPTS=16", "WEBHOOK_JOB_BACKOFF=true", "WEBHOOK_ALLOW_CIDRS=10.0.0.0/8,fd00::/8", "RETENTION_DAYS=17",
 		"EVENT_RETENTION_DAYS=18", "PARKED_EVENT_RETENTION_DAYS=19", "TENANT_WEBHOOK_RETENTION_DAYS=22", "TENANT_WEBHOOK_ALLOW_CIDRS=192.168.0.0/16",
+		"TENANT_WEBHOOK_BODY=data",
 	}, Options{Role: RoleWorker})
 	require.NoError(t, err)
 	require.Len(t, s.APIKeys, 1)
@@ -83,7 +84,7 @@ func TestEverySettingReachesItsField(t *testing.T) {
 		WebhookTimeout: 15 * time.Millisecond, WebhookMaxAttempts: 16, WebhookJobBackoff: true,
 		WebhookAllowCIDRs: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("fd00::/8")},
 		RetentionDays:     17, EventRetentionDays: 18, ParkedEventRetentionDays: 19,
-		TenantWebhookRetentionDays: 22, TenantWebhookAllowCIDRs: []netip.Prefix{netip.MustParsePrefix("192.168.0.0/16")},
+		TenantWebhookBody: "data", TenantWebhookRetentionDays: 22, TenantWebhookAllowCIDRs: []netip.Prefix{netip.MustParsePrefix("192.168.0.0/16")},
 	}, s)
 }
 
@@ -162,6 +163,11 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		"WEBHOOK_POLL_INTERVAL_MS":       {"9"},
 		"WEBHOOK_TIMEOUT_MS":             {"0"},
 		"WEBHOOK_MAX_ATTEMPTS":           {"0", "1001"},
+		"PORTAL_APP_URL":                 {"canary", "http://canary.example", "https://u:canary@h"},
+		"PORTAL_LOGO_URL":                {"canary", "data:canary"},
+		"PORTAL_COLOR":                   {"canary"},
+		"TENANT_WEBHOOK_BODY":            {"canary"},
+		"TENANT_WEBHOOK_HEADERS":         {"canary", "A: {{canary}}", "Host: canary"},
 		"TENANT_WEBHOOK_TOPICS":          {"canary,", "canary.*", "can ary", "canary;x", "@canary", "canary,notification.sent", "notifyq.canary"},
 		"WEBHOOK_JOB_BACKOFF":            {"perhaps"},
 		"BLOCK_CIDRS":                    {"canary", "10.0.0.1/8", strings.Repeat("10.0.0.0/8,", 1000) + "10.0.0.0/8"},
@@ -189,7 +195,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 103)
+	require.Len(t, names, 108)
 }
 
 func TestKeywordsAndNumbersIgnoreCaseAndSpaces(t *testing.T) {

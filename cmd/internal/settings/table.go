@@ -15,6 +15,7 @@ const (
 	groupWorker    = "Worker"
 	groupProvider  = "Provider"
 	groupWebhook   = "Webhook"
+	groupPortal    = "Portal"
 	groupBroker    = "Message broker"
 	groupRetention = "Retention"
 	groupUsers     = "Users"
@@ -37,6 +38,7 @@ func table(s *Settings) []setting {
 		workerRows(s),
 		providerRows(s),
 		webhookRows(s),
+		portalRows(s),
 		brokerRows(s),
 		reportSourceRows(s),
 		retentionRows(s),
@@ -72,7 +74,7 @@ func httpRows(s *Settings) []setting {
 		row("PUBLIC_URL", "", publicURL(&s.PublicURL),
 			"URL of notifyq-api as seen from the internet, for unsubscribe links and delivery reports; set it on workers too"),
 		row("PUBLIC_NAME", "", senderNames(&s.SenderNames),
-			"sender's name on the preference and unsubscribe pages; TENANT=NAME replaces it for one tenant").readBy(RoleAPI),
+			"your name in the portal and on the preference and unsubscribe pages; on those two, TENANT=NAME replaces it for one tenant").readBy(RoleAPI),
 		row("LOG_LEVEL", "info", level(&s.LogLevel), "minimum log level"),
 		row("API_KEYS", "", apiKeys(&s.APIKeys, &s.Keyless),
 			"API keys, in addition to keys created with notifyq-api keys; the API needs a key to start, unless this is none and HOST is loopback").asSecret().readBy(RoleAPI),
@@ -243,6 +245,10 @@ func webhookRows(s *Settings) []setting {
 		row("TENANT_WEBHOOK_TOPICS", "", webhookTopics(&s.TenantWebhookTopics),
 			"the application's topics, to which tenants' endpoints can subscribe; add @notifyq to keep offering notifyq's events; "+
 				"requires ENCRYPTION_KEYS").readBy(RoleAPI),
+		row("TENANT_WEBHOOK_BODY", "envelope", enum(&s.TenantWebhookBody, notifyq.WebhookBodyEnvelope, notifyq.WebhookBodyData),
+			"body format of tenants' new endpoints; data sends only the event's data").readBy(RoleAPI),
+		row("TENANT_WEBHOOK_HEADERS", "", headerTemplates(&s.TenantWebhookHeaders),
+			"the application's own headers in tenants' webhooks, such as its signature; requires ENCRYPTION_KEYS").asSecret(),
 		row("TENANT_WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.TenantWebhookAllowCIDRs),
 			"private networks that tenants' webhook endpoints may use; set it for the API and workers").readBy(bothRoles),
 		row("TENANT_WEBHOOK_RETENTION_DAYS", "30", integer(&s.TenantWebhookRetentionDays, 1, maxKeepDays),

@@ -5,7 +5,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/cmd/internal/headertemplate"
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
+	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/topics"
 )
 
@@ -32,15 +35,32 @@ func webhookTopics(into *[]string) value {
 	}
 }
 
+func headerTemplates(into *string) value {
+	return checkedString(into, "lines of the form Name: template", func(text string) error {
+		_, err := headertemplate.Parse(text)
+		return err
+	})
+}
+
+// comparedHeaders uses the slow hash, because a template may have a token. The library registers whether there are any.
+func (s Settings) comparedHeaders() notifyq.Setting {
+	key := registration.Key{Name: "TENANT_WEBHOOK_HEADERS"}
+	hashed := registration.Secret(key, strings.TrimSpace(s.TenantWebhookHeaders))()
+	return notifyq.Setting{Name: key.Name, Value: joinCommas(hashed.Fingerprints)}
+}
+
 // hasEncryptionKeys is also true for invalid keys, so that their error is not followed by others.
 func (c *checker) hasEncryptionKeys() bool {
 	return len(c.settings.EncryptionKeys) > 0 || !c.valid("ENCRYPTION_KEYS")
 }
 
-func (c *checker) checkWebhookTopics() {
+func (c *checker) checkTenantWebhooks() {
 	hasKeys := c.hasEncryptionKeys() || c.opts.Dev // -dev has a built-in key
 	if c.opts.servesAPI() && len(c.settings.TenantWebhookTopics) > 0 && !hasKeys {
 		c.addProblem("ENCRYPTION_KEYS", "is required with TENANT_WEBHOOK_TOPICS; generate a key with: openssl rand -base64 32")
+	}
+	if c.opts.delivers() && c.settings.TenantWebhookHeaders != "" && !hasKeys {
+		c.addProblem("ENCRYPTION_KEYS", "is required with TENANT_WEBHOOK_HEADERS, which applies only to tenants' endpoints")
 	}
 }
 

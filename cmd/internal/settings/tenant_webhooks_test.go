@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -29,6 +30,21 @@ func TestWebhookTopicsAreAListForTheAPI(t *testing.T) {
 	}
 
 	assert.Contains(t, said(RoleWorker, list+"invoice.paid"), "TENANT_WEBHOOK_TOPICS belongs on notifyq-api")
+}
+
+func TestHeaderTemplatesAreCheckedAndCompared(t *testing.T) {
+	t.Parallel()
+	const headers = "PROVIDER=mock TENANT_WEBHOOK_HEADERS="
+	assert.Contains(t, said(RoleWorker, headers+"A:b"), "ENCRYPTION_KEYS: is required with TENANT_WEBHOOK_HEADERS")
+	assert.Contains(t, said(RoleWorker, headers+"A:{{.Sekret}}"+withEncryptionKey), "TENANT_WEBHOOK_HEADERS: line 1 must use only the fields")
+	assert.Contains(t, said(RoleAPI, headers+"A:b"+withEncryptionKey), "TENANT_WEBHOOK_HEADERS")
+
+	compared := func(templates string) []notifyq.Setting {
+		return Settings{TenantWebhookHeaders: templates}.Compared(RoleWorker)
+	}
+	first := compared("A: canary")
+	assert.NotEqual(t, first, compared("A: other"))
+	assert.NotContains(t, fmt.Sprint(first), "canary")
 }
 
 func TestTenantWebhooksNeedNoProvider(t *testing.T) {

@@ -280,7 +280,7 @@ const noKeys = "none"
 
 func apiKeys(into *[]auth.Key, keyless *bool) value {
 	return value{
-		form: "key:tenant:scope+scope,… with the scopes schedule, read, reveal, operate, users and tenants; or none",
+		form: "key:tenant:scope+scope,… with the scopes schedule, read, reveal, operate, users, webhooks and tenants; or none",
 		read: func(given string) error {
 			if Keyword(given) == noKeys {
 				*keyless = true

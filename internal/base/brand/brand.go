@@ -3,10 +3,8 @@ package brand
 
 import (
 	"context"
-	"math"
 	"net"
 	"net/url"
-	"strconv"
 	"strings"
 	"unicode"
 
@@ -20,14 +18,9 @@ const (
 	maxNameBytes   = 200
 	maxFooterBytes = 1000
 	maxURLBytes    = 2000
-
-	black = "#000000"
-	white = "#ffffff"
 )
 
 var (
-	validColor = lazyregexp.New(`^#[[:xdigit:]]{6}$`)
-	shortColor = lazyregexp.New(`^#[[:xdigit:]]{3}$`)
 	// validHost admits nothing that has a meaning in a Content-Security-Policy.
 	validHost = lazyregexp.New(`^[\w-]+(\.[\w-]+)*\.?$`)
 
@@ -45,45 +38,11 @@ type Brand struct {
 	Footer  string // plain text, which may have line breaks
 }
 
-// TextColor returns black or white, whichever has the higher WCAG contrast ratio with Color. Without a color, it is white.
-func (b Brand) TextColor() string {
-	color := fullColor(b.Color)
-	if !validColor.MatchString(color) {
-		return white
-	}
-
-	luminance := 0.2126*linear(color[1:3]) + 0.7152*linear(color[3:5]) + 0.0722*linear(color[5:7])
-	if (luminance+0.05)/0.05 > 1.05/(luminance+0.05) {
-		return black
-	}
-	return white
-}
-
-// fullColor turns #f60, f60 and ff6600 into #ff6600, because HTML's bgcolor needs that form in some mail clients.
-func fullColor(color string) string {
-	if color == "" {
-		return ""
-	}
-
-	c := "#" + strings.TrimPrefix(color, "#")
-	if shortColor.MatchString(c) {
-		return string([]byte{'#', c[1], c[1], c[2], c[2], c[3], c[3]})
-	}
-	return c
-}
-
-// linear converts two hexadecimal digits of sRGB to an intensity from 0 to 1.
-func linear(digits string) float64 {
-	n, _ := strconv.ParseUint(digits, 16, 8) // the color is valid
-	c := float64(n) / 255
-	if c <= 0.04045 {
-		return c / 12.92
-	}
-	return math.Pow((c+0.055)/1.055, 2.4)
-}
-
 // LogoOrigin returns the origin of the logo for a Content-Security-Policy, such as https://cdn.example.com, or "".
 func (b Brand) LogoOrigin() string { return originOf(b.LogoURL) }
+
+// Origin is like LogoOrigin, for URL.
+func (b Brand) Origin() string { return originOf(b.URL) }
 
 // originOf returns "" unless link uses HTTPS, or HTTP on loopback, and has no credentials.
 func originOf(link string) string {
@@ -167,6 +126,16 @@ func (b Brand) cleaned() (Brand, []string) {
 		}
 	}
 	return b, problems
+}
+
+// Check returns b in its normal form, or the Go name of its first invalid field and the rule that it breaks.
+func (b Brand) Check() (_ Brand, field, rule string) {
+	for _, f := range b.fields() {
+		if rule := f.set(*f.value); rule != "" {
+			return Brand{}, f.name, rule
+		}
+	}
+	return b, "", ""
 }
 
 func nameRule(name string) string { return textrule.Text(directionMarks.Replace(name), maxNameBytes) }

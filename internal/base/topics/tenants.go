@@ -15,6 +15,7 @@ import (
 //
 //	notification.*   notifyq's, because it matches one of their topics; so do * and an empty filter
 //	invoice.*        the application's
+//	@application     all of the application's
 //
 // An endpoint that subscribed to everything of notifyq's therefore gets nothing new when the application starts to send events.
 // The SQL function try_send_webhook applies the same rules.
@@ -82,8 +83,12 @@ func (o Offer) CheckPattern(pattern string) error {
 	selectsApplication := matchesAny(pattern, o.Application())
 
 	switch {
-	case selectsOwn && o.HasOwn():
+	case (selectsOwn || pattern == Own) && o.HasOwn():
 		return nil
+	case pattern == Application && len(o.Application()) > 0:
+		return nil
+	case pattern == "*":
+		return errors.New("must be " + Application + " to select all topics")
 	case selectsOwn && selectsApplication:
 		return errors.New("must have a longer prefix or name a topic, because it also matches reserved topics")
 	case selectsApplication:
@@ -92,8 +97,23 @@ func (o Offer) CheckPattern(pattern string) error {
 	return errors.New("must match one of " + listNames(o.Names()))
 }
 
+// Stored returns a filter as it is stored. Own becomes *, which means the same and which workers of 0.9.0 understand.
+func Stored(filter []string) []string {
+	stored := slices.Clone(filter)
+	for i := range stored {
+		if stored[i] == Own {
+			stored[i] = "*"
+		}
+	}
+	return stored
+}
+
 // Missed returns the application's topics that a filter seems to select, but does not.
 func (o Offer) Missed(filter []string) []string {
+	if slices.Contains(filter, Application) {
+		return nil
+	}
+
 	var missed []string
 	for _, name := range o.Application() {
 		matches := func(pattern string) bool { return matchesAny(pattern, []string{name}) }
@@ -105,6 +125,14 @@ func (o Offer) Missed(filter []string) []string {
 		}
 	}
 	return missed
+}
+
+// TakesOwn reports whether a stored filter selects any of the given topics of notifyq.
+func TakesOwn(filter, own []string) bool {
+	if len(filter) == 0 {
+		return len(own) > 0
+	}
+	return slices.ContainsFunc(filter, func(pattern string) bool { return matchesAny(pattern, own) })
 }
 
 func matchesAny(pattern string, names []string) bool {

@@ -23,7 +23,8 @@ func TestOfferAcceptsOnlyPatternsThatSelectItsTopics(t *testing.T) {
 		"invoice.voided":    {},
 		"invoice":           {},
 		"":                  {},
-		Own:                 {},
+		Own:                 {true, false, true},
+		Application:         {false, true, true},
 		"@*":                {},
 	} {
 		for i, offer := range []Offer{nil, alone, both} {
@@ -39,6 +40,8 @@ func TestOfferNamesTheTopicsThatAFilterOnlySeemsToSelect(t *testing.T) {
 	require.Equal(t, []string{"request.approved"}, offer.Missed([]string{"*", "invoice.*"}))
 	require.Empty(t, offer.Missed([]string{"request.*", "request.approved"}))
 	require.Empty(t, offer.Missed([]string{"notification.*"}))
+	require.Empty(t, offer.Missed([]string{"*", Application}))
+	require.Empty(t, offer.Missed([]string{Own}))
 }
 
 func TestOfferRefusesMalformedAndReservedTopics(t *testing.T) {

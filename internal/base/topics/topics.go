@@ -41,6 +41,9 @@ var (
 	DeadLettered = Topic{Name: "notification.dead_lettered", Own: true}
 )
 
+// EndpointDisabled is the topic of the event for a tenant's endpoint that a relay has disabled.
+var EndpointDisabled = Topic{Name: notifyqtype.TopicEndpointDisabled, Own: true}
+
 // Outcomes lists the topics of jobs' outcomes.
 func Outcomes() []Topic { return []Topic{Sent, Failed, DeadLettered} }
 
@@ -228,5 +231,6 @@ func OwnNames() []string {
 		notifyqtype.TopicContactChanged,
 		notifyqtype.TopicRecipientErased,
 		notifyqtype.TopicTenantPurged,
+		EndpointDisabled.Name,
 	}
 }

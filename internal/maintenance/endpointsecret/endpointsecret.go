@@ -1,155 +1,147 @@
-// Package endpointsecret encrypts the signing secrets of tenants' webhook endpoints, and re-encrypts them after a key rotation.
+// Package endpointsecret encrypts the signing secrets and headers of tenants' webhook endpoints, and re-encrypts them after a key
+// rotation.
+//
+// Each value is encrypted for a context, and decrypts only with the same one:
+//
+//	a secret           the endpoint's ID, so that it cannot be copied to another row
+//	a custom secret    the ID, in a context that workers of 0.9.0 do not know
+//	headers            the ID and the URL, so that they never go to another URL
+//
+// A custom endpoint has an imported secret, headers or only the data as its body. A worker of 0.9.0 would send it wrong requests.
+// That worker cannot decrypt the secret, so it leaves the deliveries waiting and uses no attempts. An endpoint stays custom.
 package endpointsecret
 
 import (
-	"context"
-	"time"
+	"encoding/json"
+	"maps"
+	"slices"
 
 	"github.com/notifyq/notifyq/internal/base/keyring"
-	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-const pageSize = 100 // endpoints per step of the re-encryption
+func secretContext(e *store.TenantEndpoint) string  { return "webhook endpoint " + e.ID }
+func customContext(e *store.TenantEndpoint) string  { return "custom webhook endpoint " + e.ID }
+func headersContext(e *store.TenantEndpoint) string { return "webhook headers " + e.ID + " " + e.URL }
 
-// secretContext binds an encrypted secret to its row.
-func secretContext(e *store.TenantEndpoint) string { return "webhook endpoint " + e.ID }
-
-// Seal encrypts a signing secret for e.
-func Seal(keys *keyring.Ring, e *store.TenantEndpoint, secret string) []byte {
-	return keys.Seal([]byte(secret), secretContext(e))
+// Credentials are what a request to an endpoint needs.
+type Credentials struct {
+	Secrets []string          // those in use, newest first
+	Headers map[string]string // nil if the endpoint has none
 }
 
-// Open decrypts the secrets that are in use, newest first. It ignores an unreadable previous secret, so that
-// rotation repairs an endpoint whose encryption key was lost.
-func Open(keys *keyring.Ring, e *store.TenantEndpoint) ([]string, error) {
-	current, _, err := keys.Open(e.Secret, secretContext(e))
+// Open decrypts an endpoint's credentials. It ignores an unreadable previous secret, so that rotation repairs an endpoint whose
+// encryption key was lost. Unreadable headers are an error, because the receiver would refuse a request without them.
+func Open(keys *keyring.Ring, e *store.TenantEndpoint) (Credentials, error) {
+	current, err := openSecret(keys, e, e.Secret)
+	if err != nil {
+		return Credentials{}, err
+	}
+
+	headers, err := OpenHeaders(keys, e)
+	if err != nil {
+		return Credentials{}, err
+	}
+
+	opened := Credentials{Secrets: []string{current}, Headers: headers}
+	if e.PreviousUntil.After(e.ReadAt) {
+		if previous, err := openSecret(keys, e, e.PreviousSecret); err == nil {
+			opened.Secrets = append(opened.Secrets, previous)
+		}
+	}
+	return opened, nil
+}
+
+func openSecret(keys *keyring.Ring, e *store.TenantEndpoint, sealed []byte) (string, error) {
+	secret, _, err := keys.Open(sealed, secretContext(e))
+	if err != nil {
+		secret, _, err = keys.Open(sealed, customContext(e))
+	}
+	return string(secret), err
+}
+
+// OpenHeaders decrypts an endpoint's headers. It fails if they were set for another URL.
+func OpenHeaders(keys *keyring.Ring, e *store.TenantEndpoint) (map[string]string, error) {
+	if e.Headers == nil {
+		return nil, nil
+	}
+
+	encoded, _, err := keys.Open(e.Headers, headersContext(e))
 	if err != nil {
 		return nil, err
 	}
 
-	if !e.PreviousUntil.After(e.ReadAt) {
-		return []string{string(current)}, nil
+	var headers map[string]string
+	if err := json.Unmarshal(encoded, &headers); err != nil {
+		return nil, err
 	}
-
-	previous, _, err := keys.Open(e.PreviousSecret, secretContext(e))
-	if err != nil {
-		return []string{string(current)}, nil
-	}
-	return []string{string(current), string(previous)}, nil
+	return headers, nil
 }
 
-// reencrypt encrypts the secrets in e with the newest key, and reports whether any of them changed.
-func reencrypt(keys *keyring.Ring, e *store.TenantEndpoint) bool {
-	currentChanged := reseal(keys, &e.Secret, secretContext(e))
-	previousChanged := reseal(keys, &e.PreviousSecret, secretContext(e))
-	return currentChanged || previousChanged
+// SetSecret replaces the secret of e with a generated one.
+func SetSecret(keys *keyring.Ring, e *store.TenantEndpoint, secret string) {
+	boundTo := secretContext(e)
+	if e.Body == notifyqtype.WebhookBodyData || e.Headers != nil || hasCustomSecret(keys, e) {
+		boundTo = customContext(e)
+	}
+	e.Secret = keys.Seal([]byte(secret), boundTo)
 }
 
-// reseal replaces a secret that an older key has encrypted, and reports whether it did. It leaves an unreadable one alone.
-func reseal(keys *keyring.Ring, sealed *[]byte, boundTo string) bool {
-	secret, stale, err := keys.Open(*sealed, boundTo)
-	if err != nil {
-		return false
+// ImportSecret replaces the secret of e, and makes e a custom endpoint.
+func ImportSecret(keys *keyring.Ring, e *store.TenantEndpoint, secret string) {
+	e.Secret = keys.Seal([]byte(secret), customContext(e))
+}
+
+func hasCustomSecret(keys *keyring.Ring, e *store.TenantEndpoint) bool {
+	_, _, err := keys.Open(e.Secret, customContext(e))
+	return err == nil
+}
+
+// SetHeaders replaces the headers of e, which must already have its URL and secret. Unless headers is empty, it returns
+// keyring.ErrNoKey if the secret is unreadable.
+func SetHeaders(keys *keyring.Ring, e *store.TenantEndpoint, headers map[string]string) error {
+	if len(headers) == 0 {
+		e.Headers = nil
+		e.HeaderNames = nil
+		return nil
 	}
 
-	if stale {
-		*sealed = keys.Seal(secret, boundTo)
-	}
-	return stale
-}
-
-// ReencryptTask scans all endpoints and logs each completed pass. It repeats, because other processes may still encrypt
-// with an older key.
-func ReencryptTask(db maintenance.Database, keys *keyring.Ring) maintenance.Task {
-	r := &reencryption{db: db, keys: keys}
-	return maintenance.Task{Name: "re-encryption", Every: 5 * time.Minute, Step: r.step}
-}
-
-// reencryption is the state of ReencryptTask.
-type reencryption struct {
-	db   maintenance.Database
-	keys *keyring.Ring
-
-	// The progress of the current pass.
-	last       store.TenantEndpoint
-	changed    int
-	unreadable int
-}
-
-func (r *reencryption) step(ctx context.Context) time.Duration {
-	const retryAfter = 10 * time.Second
-
-	if err := r.db.Call(ctx, r.nextPage); err != nil && ctx.Err() == nil {
-		r.db.Logger.Warn("webhook.reencrypt_failed", "error", store.Describe(err))
-		return retryAfter
-	}
-
-	if r.last.ID != "" { // the pass has more pages
-		return 0
-	}
-	return maintenance.Idle
-}
-
-func (r *reencryption) nextPage(ctx context.Context) error {
-	page, err := r.db.Store.AllTenantEndpoints(ctx, r.db.Pool, r.last.Tenant, r.last.Name, pageSize)
+	secret, err := openSecret(keys, e, e.Secret)
 	if err != nil {
 		return err
 	}
 
-	for _, e := range page {
-		if _, err := Open(r.keys, &e); err != nil {
-			r.unreadable++
-		} else if reencrypt(r.keys, &e) {
-			if err := reencryptStored(ctx, r.db, r.keys, e.Tenant, e.ID); err != nil {
-				return err
-			}
-			r.changed++
-		}
-		r.last = e
+	encoded, err := json.Marshal(headers)
+	if err != nil {
+		return err
 	}
 
-	if len(page) < pageSize {
-		r.db.Logger.Info("webhook.secrets_reencrypted", "endpoints", r.changed, "unreadable", r.unreadable)
-		r.last = store.TenantEndpoint{}
-		r.changed = 0
-		r.unreadable = 0
+	if !hasCustomSecret(keys, e) {
+		ImportSecret(keys, e, secret)
 	}
+	e.Headers = keys.Seal(encoded, headersContext(e))
+	e.HeaderNames = slices.Sorted(maps.Keys(headers))
 	return nil
 }
 
-// reencryptStored locks the row and reads it again, so that it cannot undo a concurrent rotation.
-func reencryptStored(ctx context.Context, db maintenance.Database, keys *keyring.Ring, tenant, id string) error {
-	return store.InTx(ctx, db.Pool, func(q store.Querier) error {
-		e, err := db.Store.TenantEndpoint(ctx, q, tenant, id, true)
-		if err != nil {
-			return err
-		}
-		if e == nil || !reencrypt(keys, e) {
-			return nil
-		}
-
-		return db.Store.SaveTenantEndpoint(ctx, q, e)
-	})
+// reencrypt encrypts the values in e with the newest key, and reports whether any of them changed.
+func reencrypt(keys *keyring.Ring, e *store.TenantEndpoint) bool {
+	currentChanged := reseal(keys, &e.Secret, secretContext(e), customContext(e))
+	previousChanged := reseal(keys, &e.PreviousSecret, secretContext(e), customContext(e))
+	headersChanged := reseal(keys, &e.Headers, headersContext(e))
+	return currentChanged || previousChanged || headersChanged
 }
 
-// RetryTask makes the deliveries that wait for a key due once, at startup, because this worker may have that key. After an
-// error, they are retried when their backoff ends.
-func RetryTask(db maintenance.Database) maintenance.Task {
-	retry := func(ctx context.Context) error {
-		return store.InTx(ctx, db.Pool, func(q store.Querier) error {
-			return db.Store.RetryUnreadable(ctx, q, "")
-		})
-	}
-
-	done := false
-	step := func(ctx context.Context) time.Duration {
-		if !done {
-			err := db.Call(ctx, retry)
-			done = err == nil
+// reseal replaces a value that an older key has encrypted for one of the contexts, and reports whether it did. It leaves an
+// unreadable one alone.
+func reseal(keys *keyring.Ring, sealed *[]byte, contexts ...string) bool {
+	for _, boundTo := range contexts {
+		value, stale, err := keys.Open(*sealed, boundTo)
+		if err == nil && stale {
+			*sealed = keys.Seal(value, boundTo)
+			return true
 		}
-		return maintenance.Idle
 	}
-
-	return maintenance.Task{Name: "unreadable secrets", Every: time.Hour, Step: step}
+	return false
 }

@@ -31,11 +31,11 @@ const (
 )
 
 func checkNewKey(scopes []string, lifetime time.Duration) error {
-	known := []string{"schedule", "read", "reveal", "operate", "users"}
+	known := []string{"schedule", "read", "reveal", "operate", "users", "webhooks"}
 	isUnknown := func(scope string) bool { return !slices.Contains(known, scope) }
 
 	if len(scopes) == 0 || slices.ContainsFunc(scopes, isUnknown) {
-		return action.Invalid("Scopes", "must be one or more of schedule, read, reveal, operate and users")
+		return action.Invalid("Scopes", "must be one or more of schedule, read, reveal, operate, users and webhooks")
 	}
 	if lifetime != 0 && (lifetime < time.Minute || lifetime > maxKeyLifetime) {
 		return action.Invalid("Lifetime", "must be from 1 minute to 3650 days, or 0 for no expiry")

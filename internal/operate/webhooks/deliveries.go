@@ -3,6 +3,7 @@ package webhooks
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -18,13 +19,52 @@ import (
 func SendTest(ctx context.Context, c *action.Client, name string, op notifyqtype.Operation) (uuid.UUID, error) {
 	id := uuid.New()
 	change := func(q store.Querier, endpoint *store.TenantEndpoint, _ *store.AuditRecord) error {
-		return c.Store.InsertTestDelivery(ctx, q, endpoint, id, notifyqtype.TopicWebhookTest)
+		if err := checkRoomForTest(ctx, c, q, endpoint); err != nil {
+			return err
+		}
+		return c.Store.InsertTestDelivery(ctx, q, endpoint, id)
 	}
 	_, err := changeEndpoint(ctx, c, "test_webhook", name, op, change)
 	if err != nil {
 		return uuid.Nil, err
 	}
 	return id, nil
+}
+
+// maxPendingTests keeps one tenant from filling a relay, because tests pass their endpoint's concurrency limit.
+const maxPendingTests = 5
+
+// checkRoomForTest requires the endpoint's lock.
+func checkRoomForTest(ctx context.Context, c *action.Client, q store.Querier, endpoint *store.TenantEndpoint) error {
+	pending, err := c.Store.PendingTests(ctx, q, endpoint.ID)
+	if err != nil {
+		return err
+	}
+	if pending >= maxPendingTests {
+		return action.Invalid("Endpoint", fmt.Sprintf("must not have more than %d unfinished tests; wait for their results", maxPendingTests))
+	}
+	return nil
+}
+
+// Delivery implements notifyq.WebhookEndpoints.Delivery.
+func Delivery(ctx context.Context, c *action.Client, name string, eventID uuid.UUID) (notifyqtype.WebhookDelivery, error) {
+	if eventID == uuid.Nil {
+		return notifyqtype.WebhookDelivery{}, action.Invalid("EventID", "is required")
+	}
+
+	endpoint, err := findEndpoint(ctx, c, c.Pool, name, false)
+	if err != nil {
+		return notifyqtype.WebhookDelivery{}, action.DatabaseError("get delivery", err)
+	}
+
+	delivery, err := c.Store.Delivery(ctx, c.Pool, endpoint, eventID)
+	if err != nil {
+		return notifyqtype.WebhookDelivery{}, action.DatabaseError("get delivery", err)
+	}
+	if delivery == nil || slices.Contains(hiddenTopics(c), delivery.Topic) {
+		return notifyqtype.WebhookDelivery{}, notifyqtype.ErrNotFound
+	}
+	return *delivery, nil
 }
 
 // Deliveries implements notifyq.WebhookEndpoints.Deliveries.
@@ -74,15 +114,26 @@ func Replay(
 	return replayed, next, nil
 }
 
+// replayPage resends a test only if f names it.
 func replayPage(
 	ctx context.Context, c *action.Client, q store.Querier, endpoint *store.TenantEndpoint, f store.DeliveryFilter,
 ) (replayed int, next string, err error) {
+	if f.EventID == uuid.Nil {
+		f.ExceptTopics = []string{notifyqtype.TopicWebhookTest}
+	}
+
 	rows, next, err := logPage(ctx, c, q, endpoint, f)
 	if err != nil {
 		return 0, "", err
 	}
 	if len(rows) == 0 && f.EventID != uuid.Nil {
 		return 0, "", notifyqtype.ErrNotFound
+	}
+
+	if len(rows) == 1 && rows[0].Topic == notifyqtype.TopicWebhookTest && rows[0].State != notifyqtype.WebhookPending {
+		if err := checkRoomForTest(ctx, c, q, endpoint); err != nil {
+			return 0, "", err
+		}
 	}
 
 	replayed, err = c.Store.ReplayDeliveries(ctx, q, rows)
@@ -94,6 +145,7 @@ func logPage(
 ) (rows []notifyqtype.WebhookDelivery, next string, err error) {
 	limit := f.Limit
 	f.Endpoint = endpoint.ID
+	f.ExceptTopics = append(hiddenTopics(c), f.ExceptTopics...)
 	f.Limit = limit + 1
 	rows, err = c.Store.DeliveryLog(ctx, q, f)
 	rows, next = action.CutPage(rows, limit, action.TimeAndIDCursor, func(r *notifyqtype.WebhookDelivery) store.Cursor {

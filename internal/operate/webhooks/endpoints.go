@@ -6,32 +6,30 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/base/topics"
+	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/maintenance/endpointsecret"
 	"github.com/notifyq/notifyq/internal/operate/events"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/internal/wire/signature"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 const (
-	maxTenantEndpoints  = 50
-	maxEndpointTopics   = 50
-	maxEndpointURLBytes = 2048
-	maxReplayedOnEnable = 10_000
-	maxSecretOverlap    = 7 * 24 * time.Hour
-	webhookPage         = 100
-	disabledManually    = "manual"
+	maxTenantEndpoints = 50
+	maxEndpointTopics  = 50
+	maxReplayedAtOnce  = 10_000
+	maxSecretOverlap   = 7 * 24 * time.Hour
+	webhookPage        = 100
+	disabledManually   = "manual"
 )
 
 // Create implements notifyq.WebhookEndpoints.Create.
@@ -39,23 +37,24 @@ func Create(
 	ctx context.Context, c *action.Client, name string, s notifyqtype.WebhookSettings, op notifyqtype.Operation,
 ) (_ notifyqtype.WebhookEndpoint, secret string, err error) {
 	const what = "create_webhook"
-	secret = newWebhookSecret()
+	s, settingsErr := parseSettings(c, s)
+	secret = cmp.Or(s.Secret, newWebhookSecret())
 	created, err := action.Perform(ctx, c, action.OwnTx, action.Action[notifyqtype.WebhookEndpoint]{
-		Name:          "create webhook endpoint",
-		Op:            op,
-		ValidationErr: cmp.Or(checkConfigured(c), checkEndpointName(name), checkURL(c, s.URL), checkFilter(c, s.Events, nil)),
+		Name: "create webhook endpoint",
+		Op:   op,
+		ValidationErr: cmp.Or(
+			checkConfigured(c),
+			checkEndpointName(name),
+			action.CheckName("URL", s.URL, maxEndpointURLBytes),
+			settingsErr,
+			checkFilter(c, s.Events, nil),
+		),
 		Run: func(q store.Querier) (notifyqtype.WebhookEndpoint, error) {
-			endpoint := &store.TenantEndpoint{
-				WebhookEndpoint: notifyqtype.WebhookEndpoint{
-					EndpointStatus:  notifyqtype.EndpointStatus{Name: name},
-					WebhookSettings: notifyqtype.WebhookSettings{URL: s.URL, Events: s.Events},
-					ID:              uuid.NewString(),
-					Tenant:          c.TenantName(),
-				},
-				Target: uuid.NewString(),
+			endpoint, err := newEndpoint(c, name, s, secret)
+			if err != nil {
+				return notifyqtype.WebhookEndpoint{}, err
 			}
 
-			endpoint.Secret = endpointsecret.Seal(c.WebhookKeys, endpoint, secret)
 			if err := insertEndpoint(ctx, c, q, endpoint); err != nil {
 				return notifyqtype.WebhookEndpoint{}, err
 			}
@@ -88,6 +87,23 @@ func Create(
 	c.Warn(ctx, "create webhook endpoint", target)
 	warnOfFilter(ctx, c, "create webhook endpoint", s.Events)
 	return created, secret, nil
+}
+
+func newEndpoint(c *action.Client, name string, s notifyqtype.WebhookSettings, secret string) (*store.TenantEndpoint, error) {
+	endpoint := &store.TenantEndpoint{Target: uuid.NewString()}
+	endpoint.ID = uuid.NewString()
+	endpoint.Tenant = c.TenantName()
+	endpoint.Name = name
+	endpoint.URL = s.URL
+	endpoint.Events = topics.Stored(s.Events)
+	endpoint.Body = cmp.Or(s.Body, c.WebhookBody, notifyqtype.WebhookBodyEnvelope)
+
+	if s.Secret == "" {
+		endpointsecret.SetSecret(c.WebhookKeys, endpoint, secret)
+	} else {
+		endpointsecret.ImportSecret(c.WebhookKeys, endpoint, secret)
+	}
+	return endpoint, endpointsecret.SetHeaders(c.WebhookKeys, endpoint, s.Headers)
 }
 
 func insertEndpoint(ctx context.Context, c *action.Client, q store.Querier, endpoint *store.TenantEndpoint) error {
@@ -150,7 +166,9 @@ func List(ctx context.Context, c *action.Client, cursor string) (page []notifyqt
 	})
 
 	for i := range rows {
-		page = append(page, rows[i].WebhookEndpoint)
+		if !isHidden(c, &rows[i]) {
+			page = append(page, rows[i].WebhookEndpoint)
+		}
 	}
 
 	return page, next, action.DatabaseError("list webhook endpoints", err)
@@ -159,59 +177,14 @@ func List(ctx context.Context, c *action.Client, cursor string) (page []notifyqt
 // EndpointKey is a position in the list of endpoints.
 type EndpointKey struct{ Tenant, Name string }
 
-// EndpointCursor is the cursor of the list of endpoints.
+// EndpointCursor is the cursor of the list of endpoints. A name has no slash, so slashes stand for its spaces.
 var EndpointCursor = action.CursorFormat[EndpointKey]{
-	Marshal: func(k EndpointKey) []byte { return []byte(k.Name + " " + k.Tenant) },
+	Marshal: func(k EndpointKey) []byte { return []byte(strings.ReplaceAll(k.Name, " ", "/") + " " + k.Tenant) },
 	Unmarshal: func(b []byte) (k EndpointKey, ok bool) {
 		k.Name, k.Tenant, _ = strings.Cut(string(b), " ")
+		k.Name = strings.ReplaceAll(k.Name, "/", " ")
 		return k, cmp.Or(checkEndpointName(k.Name), action.CheckText("", k.Tenant, notifyqtype.MaxTenantBytes)) == nil
 	},
-}
-
-// Update implements notifyq.WebhookEndpoints.Update.
-func Update(
-	ctx context.Context, c *action.Client, name string, s notifyqtype.WebhookSettings, op notifyqtype.Operation,
-) (notifyqtype.WebhookEndpoint, error) {
-	if s.URL != "" {
-		if err := checkURL(c, s.URL); err != nil {
-			return notifyqtype.WebhookEndpoint{}, err
-		}
-	}
-
-	change := func(q store.Querier, endpoint *store.TenantEndpoint, entry *store.AuditRecord) error {
-		if s.URL != "" && s.URL != endpoint.URL {
-			entry.Details = entry.Details.WithHidden("url", true) // it can contain a secret
-			endpoint.URL = s.URL
-			endpoint.Target = uuid.NewString()
-			endpoint.Failures = 0
-			endpoint.FailingSince = time.Time{}
-		}
-
-		if s.Events != nil {
-			if err := checkFilter(c, s.Events, endpoint.Events); err != nil {
-				return err
-			}
-			if !slices.Equal(endpoint.Events, s.Events) {
-				entry.Details = entry.Details.With("events", fmt.Sprint(endpoint.Events, " to ", s.Events))
-			}
-			endpoint.Events = s.Events
-		}
-
-		if entry.Details == "" {
-			entry.Affected = 0
-		}
-
-		return c.Store.SaveTenantEndpoint(ctx, q, endpoint)
-	}
-	updated, err := changeEndpoint(ctx, c, "update_webhook", name, op, change)
-	if err != nil {
-		return notifyqtype.WebhookEndpoint{}, err
-	}
-
-	if s.Events != nil {
-		warnOfFilter(ctx, c, "update webhook endpoint", s.Events)
-	}
-	return updated, nil
 }
 
 // Disable implements notifyq.WebhookEndpoints.Disable.
@@ -238,7 +211,7 @@ func Enable(ctx context.Context, c *action.Client, name string, op notifyqtype.O
 	parked := store.DeliveryFilter{
 		States: []int32{store.DeliveryParked},
 		Before: store.Cursor{At: EndOfLog},
-		Limit:  maxReplayedOnEnable,
+		Limit:  maxReplayedAtOnce,
 	}
 
 	var next string
@@ -366,7 +339,7 @@ func findEndpoint(ctx context.Context, c *action.Client, q store.Querier, name s
 	if err != nil {
 		return nil, err
 	}
-	if endpoint == nil {
+	if endpoint == nil || isHidden(c, endpoint) {
 		return nil, notifyqtype.ErrNotFound
 	}
 	return endpoint, nil
@@ -388,6 +361,7 @@ func RotateSecret(
 	}
 
 	secret = newWebhookSecret()
+	var headersErr error
 	change := func(q store.Querier, endpoint *store.TenantEndpoint, _ *store.AuditRecord) error {
 		endpoint.PreviousSecret = nil
 		endpoint.PreviousUntil = time.Time{}
@@ -396,8 +370,10 @@ func RotateSecret(
 			endpoint.PreviousUntil = endpoint.ReadAt.Add(overlap)
 		}
 
-		endpoint.Secret = endpointsecret.Seal(c.WebhookKeys, endpoint, secret)
-		if err := c.Store.RetryUnreadable(ctx, q, endpoint.ID); err != nil {
+		endpointsecret.SetSecret(c.WebhookKeys, endpoint, secret)
+		_, headersErr = endpointsecret.OpenHeaders(c.WebhookKeys, endpoint)
+
+		if err := c.Store.RetrySkipped(ctx, q, endpoint.ID); err != nil {
 			return err
 		}
 
@@ -408,6 +384,9 @@ func RotateSecret(
 		return "", err
 	}
 
+	if headersErr != nil {
+		warn.Report(ctx, c.Log, "rotate webhook secret", "The endpoint's headers cannot be decrypted. Its deliveries wait until you set them again.")
+	}
 	return secret, nil
 }
 
@@ -415,37 +394,4 @@ func newWebhookSecret() string {
 	var raw [32]byte
 	_, _ = rand.Read(raw[:]) // never fails
 	return signature.SecretPrefix + base64.StdEncoding.EncodeToString(raw[:])
-}
-
-func checkEndpointName(name string) error {
-	if uuid.Validate(name) == nil {
-		return action.Invalid("Name", "must not be a UUID")
-	}
-	return action.CheckChannel("Name", notifyqtype.Channel(name))
-}
-
-func checkURL(c *action.Client, url string) error {
-	if err := checkConfigured(c); err != nil {
-		return err
-	}
-	if err := action.CheckName("URL", url, maxEndpointURLBytes); err != nil {
-		return err
-	}
-	if strings.ContainsFunc(url, unicode.IsSpace) {
-		return action.Invalid("URL", "must not contain spaces")
-	}
-
-	return URLError(c.CheckWebhookURL(url, newWebhookSecret()))
-}
-
-// URLError rewords a sender's validation error for a tenant, who cannot see the sender's configuration.
-func URLError(err error) error {
-	e, ok := errors.AsType[*notifyqtype.InvalidError](err)
-	switch {
-	case !ok:
-		return err
-	case e.Rule == httpclient.RuleNotPublic:
-		return action.Invalid("URL", "must point to the public internet, or to a range that the operator allows for tenants")
-	}
-	return action.Invalid("URL", e.Rule)
 }

@@ -2,6 +2,7 @@ package webhooks
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -58,8 +59,6 @@ func checkEvent(c *action.Client, e *notifyqtype.WebhookEvent) error {
 		return action.Invalid("Data", "must be valid UTF-8")
 	case !isJSONObject(e.Data):
 		return action.Invalid("Data", "must be a JSON object")
-	case e.ID.Version() == 8:
-		return action.Invalid("ID", "must not be a version 8 UUID, which is reserved for notifyq events")
 	}
 	return nil
 }
@@ -68,23 +67,31 @@ func isJSONObject(data []byte) bool {
 	return json.Valid(data) && bytes.TrimSpace(data)[0] == '{'
 }
 
-// TopicsSetting must match among the processes that check endpoints' filters.
-func TopicsSetting(c *action.Client) registration.Setting {
-	key := registration.Key{Name: "TENANT_WEBHOOK_TOPICS", Field: "TenantWebhooks.Topics"}
-	return registration.Unordered(key, c.WebhookTopics...)
+// Settings must match among the processes that create endpoints.
+func Settings(c *action.Client) []registration.Setting {
+	topicsKey := registration.Key{Name: "TENANT_WEBHOOK_TOPICS", Field: "TenantWebhooks.Topics"}
+	bodyKey := registration.Key{Name: "TENANT_WEBHOOK_BODY", Field: "TenantWebhooks.Body"}
+	return []registration.Setting{
+		registration.Unordered(topicsKey, c.WebhookTopics...),
+		registration.New(bodyKey, cmp.Or(c.WebhookBody, notifyqtype.WebhookBodyEnvelope)),
+	}
 }
 
 // checkFilter rejects patterns that would silently match nothing, or match events that the application does not offer. An
 // endpoint may keep the patterns of its current filter, which is nil for a new endpoint.
 func checkFilter(c *action.Client, filter, current []string) error {
+	if err := checkCustomerFilter(c, filter, current); err != nil {
+		return err
+	}
+
 	offer := c.WebhookTopics
 	if len(filter) > maxEndpointTopics {
-		return action.Invalid("Events", fmt.Sprintf("must have at most %d topics", maxEndpointTopics))
+		return action.Invalid("Events", fmt.Sprintf("must have at most %d topics; a pattern can select more", maxEndpointTopics))
 	}
 
 	wasEmpty := current != nil && len(current) == 0
 	if len(filter) == 0 && !wasEmpty && !offer.HasOwn() {
-		return action.Invalid("Events", "must list at least one topic, such as "+offer[0])
+		return action.Invalid("Events", "must list at least one topic, such as "+offer[0]+", or "+topics.Application+" for all")
 	}
 
 	for i, pattern := range filter {
@@ -105,6 +112,6 @@ func warnOfFilter(ctx context.Context, c *action.Client, action string, filter [
 		return
 	}
 
-	const format = "The endpoint will not receive topics such as %s. Add their names, or a pattern with a longer prefix."
+	const format = "The endpoint will not receive topics such as %s. Add their names, a pattern with a longer prefix, or @application for all."
 	warn.Report(ctx, c.Log, action, fmt.Sprintf(format, missed[0]))
 }

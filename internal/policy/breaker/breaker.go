@@ -172,7 +172,7 @@ func (b *Breaker) restrict(s *scopeState) bool {
 
 // hasRestriction reports whether s is open, throttled, slow or still ramping up.
 func (b *Breaker) hasRestriction(s *scopeState, now time.Time) bool {
-	return s.circuit.open || s.throttle.active() || s.slowness.slow || s.circuit.ramp.limit(now) < b.cfg.Concurrency
+	return s.circuit.open || s.throttle.Active() || s.slowness.slow || s.circuit.ramp.limit(now) < b.cfg.Concurrency
 }
 
 // Tick applies the changes that come with time. Call it a few times a second while calls run or Restricted is true.

@@ -136,7 +136,7 @@ func (b *Breaker) Succeeded(call *Call) {
 
 	throttled := false
 	for scope := range b.statesOf(call.Traits) {
-		throttled = throttled || scope.throttle.active()
+		throttled = throttled || scope.throttle.Active()
 		scope.throttle.recordSuccess(call)
 
 		circuit := &scope.circuit
@@ -427,7 +427,7 @@ func (b *Breaker) extendOpenCircuit(scope *scopeState, call *Call, failure *Fail
 		wait = min(failure.Wait, maxStatedWait)
 	case refusedLogin:
 		wait = b.cooldown(circuit)
-	case failure.Cause == Throttled && scope.throttle.active():
+	case failure.Cause == Throttled && scope.throttle.Active():
 		wait = min(failure.Wait, maxInferredWait)
 	default:
 		wait = min(failure.Wait, maxJobWait)

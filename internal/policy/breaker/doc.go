@@ -6,7 +6,7 @@
 // them all. A scope is restricted only when its evidence spans several narrower scopes. There are three restrictions:
 //
 //   - Failures open a circuit, and only probes pass (circuit.go, probe.go).
-//   - Throttling lowers the rate (throttle.go).
+//   - Throttling lowers the rate (throttle.go, adaptive_rate.go).
 //   - Slow calls limit the share of slots (slow.go).
 //
 // A worker restricts only what has failed for itself, so one misconfigured worker cannot stop the others. Workers share

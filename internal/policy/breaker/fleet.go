@@ -136,7 +136,7 @@ func (b *Breaker) Changes(demand map[store.Scope]Demand, now time.Time) (changes
 // publishRate adds the lowered rate of s to changes, if a report is due.
 func (s *scopeState) publishRate(changes *store.HoldChanges, now time.Time) {
 	t := &s.throttle
-	refusedAgain := t.active() && t.refusedAt.After(t.publishedAt)
+	refusedAgain := t.Active() && t.refusedAt.After(t.publishedAt)
 	if !refusedAgain || now.Sub(t.publishedAt) < reportRateEvery {
 		return
 	}

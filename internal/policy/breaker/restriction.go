@@ -40,7 +40,7 @@ func (b *Breaker) Restriction(traits Traits, priority int, now time.Time) (r Res
 
 		open := scope.circuit.holds(priority)
 		ramp := scope.circuit.ramp.limit(now)
-		if open || scope.throttle.active() || ramp < b.cfg.Concurrency {
+		if open || scope.throttle.Active() || ramp < b.cfg.Concurrency {
 			r.narrowest = cmp.Or(r.narrowest, scope.Kind)
 		}
 

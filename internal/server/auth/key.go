@@ -27,6 +27,7 @@ const (
 	ScopeOperate  Scope = "operate"  // cancel, redrive, pause, enable, erase, reveal
 	ScopeReveal   Scope = "reveal"   // reveal payloads
 	ScopeUsers    Scope = "users"    // read and change users, their preferences and inboxes
+	ScopeWebhooks Scope = "webhooks" // manage a tenant's webhook endpoints as its customer
 	ScopeTenants  Scope = "tenants"  // manage tenants and schedule for them; only with a key for all tenants
 )
 
@@ -138,13 +139,13 @@ func parseScopes(text string) (map[Scope]bool, error) {
 	scopes := make(map[Scope]bool)
 	for name := range strings.SplitSeq(text, "+") {
 		switch scope := Scope(name); scope {
-		case ScopeSchedule, ScopeRead, ScopeOperate, ScopeReveal, ScopeUsers, ScopeTenants:
+		case ScopeSchedule, ScopeRead, ScopeOperate, ScopeReveal, ScopeUsers, ScopeWebhooks, ScopeTenants:
 			if scopes[scope] {
 				return nil, fmt.Errorf("has the scope %s twice", scope)
 			}
 			scopes[scope] = true
 		default:
-			return nil, errors.New("must list one or more of the scopes schedule, read, reveal, operate, users and tenants, joined by +")
+			return nil, errors.New("must list one or more of the scopes schedule, read, reveal, operate, users, webhooks and tenants, joined by +")
 		}
 	}
 

@@ -113,6 +113,28 @@ func (d *Decoder) decodeQuotas(object []byte, into *map[string]api.Quota) {
 	}
 }
 
+// decodeHeaders decodes an object of strings. Its errors repeat no name, which could be a misplaced secret.
+func (d *Decoder) decodeHeaders(field string, object []byte, spec *member) map[string]string {
+	const rule = "must be an object with a string for each header"
+	if !IsObject(object) {
+		d.AddError(field, rule)
+		return nil
+	}
+
+	headers := map[string]string{}
+	for name, value := range strictjson.Members(object) {
+		if !IsString(value) {
+			d.AddError(field, rule)
+			return nil
+		}
+		if !d.checkRoom(field, len(headers), spec.tag.Get("maxProperties")) {
+			return nil
+		}
+		headers[name] = string(strictjson.Unquote(value))
+	}
+	return headers
+}
+
 func (d *Decoder) decodeOverlap(field string, value []byte) int64 {
 	const maxOverlapSeconds = 7 * 24 * 60 * 60
 

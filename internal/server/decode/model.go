@@ -281,6 +281,8 @@ func (d *Decoder) decodeFormatted(field string, value []byte, spec *member, into
 		}
 	case "topics":
 		into.Set(reflect.ValueOf(d.decodeStrings(field, value, "topics")))
+	case "headers":
+		into.Set(reflect.ValueOf(d.decodeHeaders(field, value, spec)))
 	case "days":
 		into.Set(reflect.ValueOf(d.decodeDays(field, value, spec)))
 	case "exempt":

@@ -13,7 +13,7 @@ const (
 	// resultParam names the cookie that holds a result, so another tab cannot take it. The text is not in the URL, where a reload
 	// would repeat it and a crafted link could set it.
 	resultParam  = "done"
-	resultCookie = "notifyq_result_"
+	resultCookie = "form_result_"
 	idLength     = 8
 
 	maxAgeSeconds = 60

@@ -46,6 +46,9 @@ type Route struct {
 	// Also lists further scopes that the caller needs.
 	Also []auth.Scope
 
+	// ForCustomers also admits a caller that has the webhooks scope instead of Scope; see Call.IsCustomer.
+	ForCustomers bool
+
 	// AllTenants rejects callers that are restricted to a tenant.
 	AllTenants bool
 
@@ -225,6 +228,10 @@ type Call struct {
 
 	// ActsForTenants means that the caller has the tenants scope.
 	ActsForTenants bool
+
+	// IsCustomer means that only the webhooks scope has admitted the caller. Client is then a customer's view of one tenant, which a
+	// caller for all tenants names with the parameter tenant. See sibling.ForCustomer.
+	IsCustomer bool
 
 	// ListsUsers means that the caller has the read and users scopes.
 	ListsUsers bool

@@ -48,7 +48,7 @@ type site struct {
 func open(t *testing.T) *site {
 	t.Helper()
 	s := &site{db: dbtest.New(t)}
-	keys, err := auth.ParseKeys(operator + ":*:read+operate," + reader + ":*:read," + shop + ":shop:read+operate," + writer + ":*:schedule," +
+	keys, err := auth.ParseKeys(operator + ":*:read+operate," + reader + ":*:read," + shop + ":shop:read+operate," + writer + ":*:schedule+webhooks," +
 		support + ":*:read+reveal")
 	require.NoError(t, err)
 	s.keys = keys

@@ -18,6 +18,7 @@ func authenticate(keys *auth.Door, r *http.Request) (httpapi.Identity, error) {
 		httpapi.ScopeReveal,
 		httpapi.ScopeOperate,
 		httpapi.ScopeUsers,
+		httpapi.ScopeWebhooks,
 	}
 
 	key, err := keys.Find(r.Context(), auth.Presented(r))

@@ -1,5 +1,5 @@
 // Package standalone builds notifyq-api's handler: packages httpapi and users/api plus API keys, the console with its sign-in page,
-// the API documentation, health checks and metrics.
+// the portal with its links, the API documentation, health checks and metrics.
 package standalone
 
 import (
@@ -11,6 +11,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/portallink"
 	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/templates"
@@ -36,6 +37,9 @@ type Config struct {
 
 	// Console stores the console's sessions. Nil disables /console.
 	Console *store.ConsoleSessions
+
+	// Portal serves /portal and its links. Nil disables them. New sets its Client and Share.
+	Portal *portallink.Config
 
 	// Health serves /health, /livez and /readyz. Nil disables them.
 	Health http.Handler
@@ -100,6 +104,10 @@ func New(cfg Config) (*Handler, error) {
 	h.addMountedRoutes()
 	h.addUnsubscribe()
 
+	if err := h.addPortal(); err != nil {
+		return nil, err
+	}
+
 	if cfg.Reports != nil {
 		h.addReports()
 	}
@@ -132,5 +140,6 @@ func Patterns() ([]string, error) {
 		return nil, err
 	}
 
+	h.addPortalPages(unused) // a real portal needs a client
 	return h.Patterns(), nil
 }

@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// are additive, so that workers of the previous release keep running during an upgrade.
-	Version = 79
+	Version = 84
 	// Default is the default schema name.
 	Default = "notifyq"
 	// VersionTable is the table whose only row holds the schema version.
@@ -132,7 +132,11 @@ func ServiceFunctions() []string {
 		"lock_notices(text[], boolean)",
 		"publish(text, text, text, jsonb, boolean, text, uuid, bytea)",
 		"try_send_webhook(text, text, text, uuid)",
+		"try_send_webhook(text, text, json, uuid)",
+		"try_send_webhook(text, text, jsonb, uuid)",
 		"send_webhook(text, text, text, uuid)",
+		"send_webhook(text, text, json, uuid)",
+		"send_webhook(text, text, jsonb, uuid)",
 		"notify_json(jsonb)",
 		"check_new_users(jsonb)",
 		"find_sign_ups(text, text[], boolean)",

@@ -159,6 +159,11 @@ func (m *incident) scenes() map[string]*scene {
 		"webhooks":          {path: "webhooks", opens: ".actions details"},
 		"webhook-failing":   {path: "webhooks/crm?tenant=retail"},
 		"webhook-disabled":  {path: "tenant/webhooks/legacy"},
+		"webhook-delivery": {
+			path:    "webhooks/crm?tenant=retail",
+			presses: "#deliveries tr:first-child th a",
+			comes:   "#attempts",
+		},
 		"webhook-secret": {
 			path:    "webhooks/erp?tenant=wholesale",
 			opens:   ".actions details:nth-of-type(5)",

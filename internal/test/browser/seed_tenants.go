@@ -4,31 +4,30 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"net/http"
 	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtest"
 )
 
 func tenantWebhooks() *notifyq.TenantWebhooks {
-	return &notifyq.TenantWebhooks{Sender: receiver(""), EncryptionKeys: []string{base64.StdEncoding.EncodeToString(make([]byte, 32))}}
+	return &notifyq.TenantWebhooks{
+		Sender:         &notifyqtest.WebhookSender{Answer: answerWebhook},
+		EncryptionKeys: []string{base64.StdEncoding.EncodeToString(make([]byte, 32))},
+	}
 }
 
-// receiver simulates a tenant's webhook endpoint, whose URL selects the response.
-type receiver string
-
-func (receiver) Publisher(url string, _ []string) (notifyq.Publisher, error) {
-	return receiver(url), nil
-}
-
-func (r receiver) Start(context.Context, notifyq.Event) (notifyq.Pending, error) {
+// answerWebhook simulates a tenant's webhook endpoint, whose URL selects the response.
+func answerWebhook(r notifyq.WebhookRequest) (notifyq.WebhookResponse, error) {
 	switch {
-	case strings.Contains(string(r), "gone"):
-		return nil, notifyq.Gone(notifyq.Rejected(errors.New("410 Gone")))
-	case strings.Contains(string(r), "failing"):
-		return nil, notifyq.Rejected(errors.New("503 Service Unavailable"))
+	case strings.Contains(r.Endpoint.URL, "gone"):
+		return notifyq.WebhookResponse{Status: http.StatusGone}, nil
+	case strings.Contains(r.Endpoint.URL, "failing"):
+		return notifyq.WebhookResponse{Status: http.StatusServiceUnavailable, Body: []byte("down for maintenance")}, nil
 	default:
-		return taken{}, nil
+		return notifyq.WebhookResponse{Status: http.StatusOK}, nil
 	}
 }
 

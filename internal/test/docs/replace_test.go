@@ -1,7 +1,11 @@
 package docs_test
 
 import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
 	"database/sql"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"time"
@@ -64,4 +68,21 @@ func _(people *users.Client, hookURL string) {
 
 	err = people.AddDevice(ctx, "u42", users.Device{Channel: "DISCORD", WebhookURL: hookURL})
 	use(chat, err)
+}
+
+func _(webhooks *notifyq.TenantWebhooks, client *notifyq.Client, existingSecret, authorization string) {
+	webhooks.Body = notifyq.WebhookBodyData // the event's Data is the whole body
+	webhooks.Headers = func(_ context.Context, m notifyq.WebhookMessage) (map[string]string, error) {
+		mac := hmac.New(sha256.New, []byte(m.Secret))
+		mac.Write(m.Body)
+		return map[string]string{"X-Signature": "sha256=" + hex.EncodeToString(mac.Sum(nil))}, nil
+	}
+
+	_, _, err := client.ForTenant("acme").WebhookEndpoints().Create(ctx, "crm", notifyq.WebhookSettings{
+		URL:     "https://crm.acme.example/hooks",
+		Events:  []string{"invoice.paid"},
+		Secret:  existingSecret,
+		Headers: map[string]string{"Authorization": authorization},
+	}, notifyq.Operation{Actor: "import"})
+	check(err)
 }

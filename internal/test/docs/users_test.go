@@ -39,7 +39,7 @@ func _(tx pgx.Tx, notice users.Notice, token string) {
 	err = people.AddDevice(ctx, "u42", users.Device{Channel: "PUSH.ios", Token: token})
 	check(err)
 
-	setup.Worker.Providers = nil // this process only schedules
+	setup.Worker.Providers = nil // this process delivers no jobs
 	setup.Remote = map[notifyq.Channel]func(json.RawMessage) error{notifyq.ChannelEmail: smtp.Check, "PUSH.ios": apns.Check}
 }
 

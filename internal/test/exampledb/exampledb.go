@@ -53,6 +53,13 @@ func Open(ctx context.Context) (pool *pgxpool.Pool, client *notifyq.Client, clea
 	return pool, client, t.close
 }
 
+// Migrated is like Open, for an example that configures its own client.
+func Migrated() (pool *pgxpool.Pool, schema string, cleanup func()) {
+	t := &exampleT{}
+	db := dbtest.New(t)
+	return db.Pool, db.Schema, t.close
+}
+
 // exampleT implements the methods of testing.TB that dbtest calls, because examples have no *testing.T.
 type exampleT struct {
 	testing.TB

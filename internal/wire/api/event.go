@@ -103,6 +103,17 @@ type RestoreWebhook struct {
 	SharedSuppressions bool `json:"sharedSuppressions,omitempty" doc:"The erasure also reduced suppressions for all tenants to hashes"`
 }
 
+// EndpointWebhook reports that a relay has disabled a tenant's endpoint.
+type EndpointWebhook struct {
+	_ struct{} `additionalProperties:"true"`
+	WebhookCommon
+	Type         string `json:"type" doc:"The topic" example:"notifyq.endpoint.disabled"`
+	Tenant       string `json:"tenant,omitempty" doc:"Absent for the default tenant"`
+	EndpointID   string `json:"endpointId" format:"uuid"`
+	EndpointName string `json:"endpointName" example:"crm"`
+	Reason       string `json:"reason" enum:"gone,failing" doc:"The endpoint answered 410, or failed for five days"`
+}
+
 // ApplicationWebhook carries an event that the application sent to a tenant.
 type ApplicationWebhook struct {
 	_ struct{} `additionalProperties:"true"`
@@ -116,6 +127,7 @@ type ApplicationWebhook struct {
 type TestWebhook struct {
 	_ struct{} `additionalProperties:"true"`
 	WebhookCommon
-	Type string `json:"type" doc:"The topic" example:"webhook.test"`
+	Type string         `json:"type" doc:"The topic" example:"webhook.test"`
+	Data map[string]any `json:"data" doc:"An object with a message. An endpoint whose body is data gets only this"`
 	WebhookDetails
 }

@@ -95,10 +95,13 @@ func Check(headers map[string]string) string {
 	if rule := checkSize(headers); rule != "" {
 		return rule
 	}
+	return checkEach(headers, reserved)
+}
 
+func checkEach(headers map[string]string, refused []string) string {
 	seen := make(map[string]bool, len(headers))
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
-		if rule := checkHeader(name, headers[name]); rule != "" {
+		if rule := checkHeader(name, headers[name], refused); rule != "" {
 			return rule
 		}
 
@@ -131,11 +134,11 @@ func checkSize(headers map[string]string) string {
 	return ""
 }
 
-func checkHeader(name, value string) string {
+func checkHeader(name, value string, refused []string) string {
 	if name == "" || len(name) > maxNameBytes || strings.ContainsFunc(name, isInvalidInName) {
 		return "must have names of 1 to 128 letters, digits, '_', '.' and '-'"
 	}
-	if pattern := reservedPattern(name); pattern != "" {
+	if pattern := reservedPattern(name, refused); pattern != "" {
 		return "must not have the reserved name " + pattern
 	}
 
@@ -150,9 +153,9 @@ func checkHeader(name, value string) string {
 }
 
 // reservedPattern treats '_' as '-', because servers that follow CGI merge such names.
-func reservedPattern(name string) string {
+func reservedPattern(name string, refused []string) string {
 	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
-	for _, pattern := range reserved {
+	for _, pattern := range refused {
 		prefix, wildcard := strings.CutSuffix(pattern, "*")
 		if name == pattern || (wildcard && strings.HasPrefix(name, prefix)) {
 			return pattern

@@ -1,6 +1,7 @@
 package httpclient
 
 import (
+	"fmt"
 	"net"
 	"net/netip"
 	"net/url"
@@ -57,6 +58,8 @@ func (g Guard) Target(rawURL string) (target *url.URL, rule string) {
 	if rule := g.brokenHostRule(u.Hostname()); rule != "" {
 		return nil, rule
 	}
+
+	u.RawQuery = EncodeQuery(u.RawQuery)
 	return u, ""
 }
 
@@ -135,4 +138,18 @@ func isNumber(label string) bool {
 // IsLoopback reports whether host is localhost or a loopback address.
 func IsLoopback(host string) bool {
 	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
+}
+
+// EncodeQuery percent-encodes the bytes of a raw query that browsers encode, so shop=Köln becomes shop=K%C3%B6ln. Package net/url
+// would send them as they are, and many servers refuse that. The rest is unchanged, because a query may be signed.
+func EncodeQuery(raw string) string {
+	var encoded strings.Builder
+	for _, b := range []byte(raw) {
+		if b <= ' ' || b > '~' || b == '"' || b == '<' || b == '>' {
+			fmt.Fprintf(&encoded, "%%%02X", b)
+		} else {
+			encoded.WriteByte(b)
+		}
+	}
+	return encoded.String()
 }

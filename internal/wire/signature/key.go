@@ -47,6 +47,30 @@ func ParseSecrets(secrets []string) ([]Key, error) {
 	return keys, nil
 }
 
+// EndpointKeys returns the keys for the secrets of a tenant's endpoint, which may have been imported from another system. A secret
+// that is SecretPrefix and base64 is decoded, as the standard's libraries do. Any other text is the key itself.
+func EndpointKeys(secrets []string) []Key {
+	keys := make([]Key, len(secrets))
+	for i, secret := range secrets {
+		keys[i] = endpointKey(secret)
+	}
+	return keys
+}
+
+func endpointKey(secret string) Key {
+	encoded, found := strings.CutPrefix(secret, SecretPrefix)
+	encoded = strings.TrimRight(encoded, "=") // some libraries need no padding
+	if !found || encoded == "" {
+		return Key{raw: []byte(secret)}
+	}
+
+	raw, err := base64.RawStdEncoding.DecodeString(encoded)
+	if err != nil {
+		return Key{raw: []byte(secret)}
+	}
+	return Key{raw: raw}
+}
+
 func parseSecret(secret string) (Key, error) {
 	// A secret read from a file ends in a newline.
 	encoded := strings.TrimPrefix(strings.TrimSpace(secret), SecretPrefix)

@@ -227,3 +227,17 @@ func FuzzVerify(f *testing.F) {
 		require.Error(t, Verify(keysOf(t, otherSecrets(1)...), m, at, 0))
 	})
 }
+
+func TestEndpointKeyIsDecodedOnlyWithThePrefixAndBase64(t *testing.T) {
+	t.Parallel()
+	for secret, want := range map[string]string{
+		"whsec_c2hvcnQ=":    "short",
+		"whsec_c2hvcnQ":     "short",
+		"c2hvcnQ=":          "c2hvcnQ=",
+		"whsec_not-base64!": "whsec_not-base64!",
+		"whsec_":            "whsec_",
+		" plain ":           " plain ",
+	} {
+		require.Equal(t, want, string(EndpointKeys([]string{secret})[0].raw), secret)
+	}
+}

@@ -38,8 +38,10 @@ func (c crashing) Dial(_, _ string) (net.Conn, error) { return crashed[net.Conn]
 
 func (c crashing) Token(context.Context) (string, error) { return crashed[string](c) }
 
-func (c crashing) Publisher(string, []string) (notifyq.Publisher, error) {
-	return crashed[notifyq.Publisher](c)
+func (crashing) CheckURL(string) error { return nil }
+
+func (c crashing) Send(context.Context, notifyq.WebhookRequest) (notifyq.WebhookResponse, error) {
+	return crashed[notifyq.WebhookResponse](c)
 }
 
 func (c crashing) RecordReports(context.Context, []notifyq.Report) (notifyq.RecordedReports, error) {

@@ -25,7 +25,6 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/metrics"
 	"github.com/notifyq/notifyq/notifyqtest"
-	"github.com/notifyq/notifyq/publishers/webhook"
 	"github.com/notifyq/notifyq/reports"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/unsubscribe"
@@ -266,20 +265,29 @@ func workerCases() cases {
 			f.until(func() bool { return relay.Stats().Published == 1 }, "the event is published")
 		},
 		"notifyq.TenantWebhooks.Sender": func(f *fixture) {
-			keys := []string{base64.StdEncoding.EncodeToString([]byte(rand.Text() + "123456"))}
-			sender, err := webhook.NewSender(webhook.SenderConfig{AllowCIDRs: loopback})
-			require.NoError(f, err)
+			f.sendWebhook(&notifyq.TenantWebhooks{Sender: crashing{f}})
+		},
+		"notifyq.TenantWebhooks.Headers": func(f *fixture) {
+			sender := &notifyqtest.WebhookSender{}
+			webhooks := &notifyq.TenantWebhooks{Sender: sender, Relay: notifyq.RelayConfig{MaxAttempts: 1}}
+			crashOnce(f, &webhooks.Headers)
 
-			client := f.client(notifyq.ClientConfig{TenantWebhooks: &notifyq.TenantWebhooks{EncryptionKeys: keys, Sender: sender}})
-			endpoints := client.ForTenant("acme").WebhookEndpoints()
-			_, _, err = endpoints.Create(f.Context(), "main", notifyq.WebhookSettings{URL: f.server().URL}, notifyq.Operation{})
-			require.NoError(f, err)
-
-			cfg := f.workerConfig(notifyq.ProviderConfig{})
-			cfg.TenantWebhooks = &notifyq.TenantWebhooks{EncryptionKeys: keys, Sender: crashing{f}}
-			f.send(cfg, sms())
+			f.sendWebhook(webhooks)
+			f.until(func() bool { return len(sender.Requests()) == 1 }, "the webhook still has its only attempt")
 		},
 	}
+}
+
+// sendWebhook causes an event for a tenant's endpoint.
+func (f *fixture) sendWebhook(webhooks *notifyq.TenantWebhooks) {
+	webhooks.EncryptionKeys = []string{base64.StdEncoding.EncodeToString([]byte(rand.Text() + "123456"))}
+	endpoints := f.client(notifyq.ClientConfig{TenantWebhooks: webhooks}).ForTenant("acme").WebhookEndpoints()
+	_, _, err := endpoints.Create(f.Context(), "main", notifyq.WebhookSettings{URL: "https://acme.example"}, notifyq.Operation{})
+	require.NoError(f, err)
+
+	cfg := f.workerConfig(notifyq.ProviderConfig{})
+	cfg.TenantWebhooks = webhooks
+	f.send(cfg, sms())
 }
 
 // poolCases cover the connections that a worker opens with the settings of the application's pool.

@@ -387,9 +387,12 @@ func publisherCases() cases {
 			sender, err := webhook.NewSender(webhook.SenderConfig{AllowCIDRs: loopback, TLS: cfg})
 			require.NoError(f, err)
 
-			p, err := sender.Publisher("https://"+address.String(), secrets)
-			require.NoError(f, err)
-			f.requireUnsent(f.publish(p))
+			request := notifyq.WebhookRequest{Header: http.Header{}}
+			request.Endpoint.URL = "https://" + address.String()
+			f.requireUnsent(f.call(func(ctx context.Context) error {
+				_, err := sender.Send(ctx, request)
+				return err
+			}))
 		},
 
 		"aws.Config.Credentials": func(f *fixture) {

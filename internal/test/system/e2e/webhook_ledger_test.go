@@ -15,6 +15,8 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"testing"
 
@@ -25,13 +27,14 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/publishers/webhook"
 )
 
 // Today's worker and the latest release's share the application's webhooks. Each is killed during its requests, while some
-// endpoints fail. Every committed event must reach exactly its subscribers.
+// endpoints fail. Every committed event must reach exactly its subscribers, and the log must agree with what they saw.
 func TestSystemWebhookLedger(t *testing.T) {
 	begin(t)
 	l := newWebhookLedger(t)
@@ -42,7 +45,9 @@ func TestSystemWebhookLedger(t *testing.T) {
 	l.subscribe("bolt", "invoice.voided", "invoice.voided")
 	l.subscribe("bolt", "no*") // it also matches notification.sent
 	l.subscribe("idle", "invoice.*", "invoice.paid", "invoice.voided")
+	moved := l.subscribeMoved("bolt")
 	failing := []*customer{
+		moved,
 		l.subscribe("acme", "invoice.paid", "invoice.paid"),
 		l.subscribe("bolt", "note*", "note.added"),
 	}
@@ -59,7 +64,8 @@ func TestSystemWebhookLedger(t *testing.T) {
 		c.setFailing(true)
 	}
 
-	for round := range level.Size(2, 6) {
+	kills := level.Size(2, 6)
+	for round := range kills {
 		victim := round % len(workers)
 		l.write(level.Size(30, 500))
 		l.killDuringRequests(workers[victim])
@@ -72,10 +78,11 @@ func TestSystemWebhookLedger(t *testing.T) {
 	}
 
 	l.write(level.Size(30, 500))
-	l.awaitNoRows("webhook_deliveries", "published_at is null")
+	l.finishUpgrade(workers[0])
 
 	for _, c := range l.customers {
 		c.requireExactly(l.committed())
+		c.requireLog(l.client, kills)
 	}
 	require.Empty(t, l.receiver.of(""), "the operator's webhook must not get these events")
 	l.db.CheckInvariants(t)
@@ -140,27 +147,48 @@ func newWebhookLedger(t *testing.T) *webhookLedger {
 
 // subscribe creates an endpoint with a filter, which must select exactly the given topics.
 func (l *webhookLedger) subscribe(tenant, filter string, topics ...string) *customer {
+	var settings notifyq.WebhookSettings
+	if filter != "" {
+		settings.Events = []string{filter}
+	}
+	return l.addCustomer(tenant, settings, topics)
+}
+
+// subscribeMoved creates an endpoint that keeps the secret, the header and the body of an earlier system. The latest release
+// cannot send to it.
+func (l *webhookLedger) subscribeMoved(tenant string) *customer {
+	settings := notifyq.WebhookSettings{
+		Events:  []string{"@application"},
+		Secret:  "the plain secret of an earlier system",
+		Headers: map[string]string{"Authorization": "Bearer canary-4711"},
+		Body:    notifyq.WebhookBodyData,
+	}
+	return l.addCustomer(tenant, settings, ledgerTopics)
+}
+
+func (l *webhookLedger) addCustomer(tenant string, settings notifyq.WebhookSettings, topics []string) *customer {
 	c := &customer{
-		t:        l.t,
-		name:     fmt.Sprintf("%s's endpoint for %q", tenant, filter),
-		tenant:   tenant,
-		topics:   topics,
-		gate:     &l.gate,
-		bodies:   map[uuid.UUID]string{},
-		accepted: map[uuid.UUID]int{},
+		t:         l.t,
+		endpoint:  fmt.Sprint("hook", len(l.customers)),
+		settings:  settings,
+		responses: map[uuid.UUID][]ledgerResponse{},
+		name:      fmt.Sprintf("%s's endpoint for %q", tenant, settings.Events),
+		tenant:    tenant,
+		topics:    topics,
+		gate:      &l.gate,
+		bodies:    map[uuid.UUID]string{},
+		accepted:  map[uuid.UUID]int{},
 	}
 	server := httptest.NewUnstartedServer(c)
 	l.t.Cleanup(server.Close)
 
-	settings := notifyq.WebhookSettings{URL: "http://" + server.Listener.Addr().String()}
-	if filter != "" {
-		settings.Events = []string{filter}
-	}
-
-	name := fmt.Sprint("hook", len(l.customers))
-	_, secret, err := l.client.ForTenant(tenant).WebhookEndpoints().Create(l.t.Context(), name, settings, notifyq.Operation{})
+	settings.URL = "http://" + server.Listener.Addr().String()
+	_, secret, err := l.client.ForTenant(tenant).WebhookEndpoints().Create(l.t.Context(), c.endpoint, settings, notifyq.Operation{})
 	require.NoError(l.t, err)
 
+	if c.isMoved() {
+		secret = base64.StdEncoding.EncodeToString([]byte(settings.Secret))
+	}
 	c.verifier, err = standardwebhooks.NewWebhook(secret)
 	require.NoError(l.t, err)
 
@@ -228,6 +256,19 @@ func (l *webhookLedger) killDuringRequests(p *process) {
 		_, err := l.db.Pool.Exec(ctx, "update "+l.table("webhook_deliveries")+" set next_attempt_at = now()"+claims, id)
 		require.NoError(l.t, err)
 	}
+}
+
+// finishUpgrade stops the latest release's worker once it has nothing to send, and waits for the deliveries that it has postponed.
+func (l *webhookLedger) finishUpgrade(released *process) {
+	postponed := "last_error is not distinct from '" + store.SecretUnreadable + "'"
+	l.awaitNoRows("webhook_deliveries", "published_at is null and not "+postponed)
+
+	released.terminate()
+	require.Zero(l.t, released.code())
+
+	_, err := l.db.Pool.Exec(l.t.Context(), "update "+l.table("webhook_deliveries")+" set next_attempt_at = now() where claim_token is null and "+postponed)
+	require.NoError(l.t, err)
+	l.awaitNoRows("webhook_deliveries", "published_at is null")
 }
 
 // write lets the writers run concurrently, each for a number of transactions.
@@ -347,16 +388,27 @@ type customer struct {
 	t        *testing.T
 	name     string
 	tenant   string
+	endpoint string
+	settings notifyq.WebhookSettings
 	topics   []string
 	verifier *standardwebhooks.Webhook
 	gate     *sync.RWMutex
 
-	mu       sync.Mutex
-	failing  bool
-	refused  bool
-	bodies   map[uuid.UUID]string // also of the requests that it did not accept
-	accepted map[uuid.UUID]int
+	mu        sync.Mutex
+	failing   bool
+	refused   bool
+	bodies    map[uuid.UUID]string // also of the requests that it did not accept
+	accepted  map[uuid.UUID]int
+	responses map[uuid.UUID][]ledgerResponse
 }
+
+// ledgerResponse is what a customer has answered to the request with a timestamp.
+type ledgerResponse struct {
+	timestamp string
+	status    int
+}
+
+func (c *customer) isMoved() bool { return c.settings.Secret != "" }
 
 func (c *customer) subscribes(e ledgerEvent) bool {
 	return e.tenant == c.tenant && slices.Contains(c.topics, e.Topic)
@@ -377,6 +429,11 @@ func (c *customer) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 		c.t.Errorf("%s: %v", c.name, err)
 	}
 
+	login := request.Header.Get("Authorization")
+	if login != c.settings.Headers["Authorization"] {
+		c.t.Errorf("%s got the header Authorization %q", c.name, login)
+	}
+
 	// A request that had to wait fails, so the delivery of a killed worker counts only when another worker repeats it.
 	held := !c.gate.TryRLock()
 	if held {
@@ -384,7 +441,16 @@ func (c *customer) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	}
 	defer c.gate.RUnlock()
 
-	w.WriteHeader(c.take(id, string(body), held))
+	status := c.take(id, string(body), held)
+	c.noteResponse(id, ledgerResponse{timestamp: request.Header.Get("Webhook-Timestamp"), status: status})
+	w.WriteHeader(status)
+	_, _ = fmt.Fprintf(w, "try again later, %s", login)
+}
+
+func (c *customer) noteResponse(id uuid.UUID, response ledgerResponse) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.responses[id] = append(c.responses[id], response)
 }
 
 func (c *customer) take(id uuid.UUID, body string, held bool) (status int) {
@@ -430,6 +496,11 @@ func (c *customer) requireExactly(committed []ledgerEvent) {
 		require.Positive(c.t, c.accepted[e.ID], "%s lacks the event %s", c.name, e.ID)
 		delete(unexpected, e.ID)
 
+		if c.isMoved() {
+			require.Equal(c.t, string(e.Data), c.bodies[e.ID], c.name)
+			continue
+		}
+
 		var got struct {
 			EventID uuid.UUID
 			Type    string
@@ -443,4 +514,39 @@ func (c *customer) requireExactly(committed []ledgerEvent) {
 		require.Equal(c.t, string(e.Data), string(got.Data), c.name)
 	}
 	require.Empty(c.t, unexpected, "%s got events that were not committed for it", c.name)
+}
+
+// requireLog compares the logs of up to 100 deliveries with the requests. Each logged response must have been given. The latest
+// release logs nothing, so only a moved endpoint's log must be complete, except for one response for each killed worker.
+func (c *customer) requireLog(client *notifyq.Client, kills int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	ids := slices.Collect(maps.Keys(c.bodies))
+	for _, id := range ids[:min(len(ids), 100)] {
+		d, err := client.ForTenant(c.tenant).WebhookEndpoints().Delivery(c.t.Context(), c.endpoint, id)
+		require.NoError(c.t, err, c.name)
+		require.Equal(c.t, c.bodies[id], string(d.Body), c.name)
+		require.Empty(c.t, d.LastError, c.name)
+
+		unlogged := slices.Clone(c.responses[id])
+		for _, a := range d.Attempts {
+			require.Equal(c.t, a.Status == http.StatusOK, a.Error == "", "%s: %+v", c.name, a)
+			if a.Status == 0 {
+				continue
+			}
+
+			i := slices.Index(unlogged, ledgerResponse{timestamp: strconv.FormatInt(a.At.Unix(), 10), status: a.Status})
+			require.GreaterOrEqual(c.t, i, 0, "%s answered %v, but its log has %+v", c.name, c.responses[id], a)
+			unlogged = slices.Delete(unlogged, i, i+1)
+
+			require.Equal(c.t, a.Error != "", strings.HasPrefix(a.Response, "try again later,"), "%s: %+v", c.name, a)
+			require.NotContains(c.t, a.Response+a.Error, "canary", c.name)
+		}
+
+		if c.isMoved() {
+			require.Equal(c.t, http.StatusOK, d.LastStatus, c.name)
+			require.GreaterOrEqual(c.t, len(c.responses[id])-len(unlogged), min(len(c.responses[id]), 10)-kills, c.name)
+		}
+	}
 }

@@ -390,10 +390,10 @@ func TestCopyHoldsTenantsWebhooksButNoOutboxEvent(t *testing.T) {
 			h.create("acme", "crm")
 
 			const copied = 45 // several claims
-			for range copied - 1 {
-				_, err := h.acme.SendTest(t.Context(), "crm", h.op)
-				require.NoError(t, err)
-			}
+			h.sendTest()
+			h.exec(`insert into @webhook_deliveries (id, event_id, endpoint_id, created_at, next_attempt_at, topic, key, body)
+				select gen_random_uuid(), gen_random_uuid(), endpoint_id, created_at, next_attempt_at, 'invoice.paid', key, body
+				  from @webhook_deliveries, generate_series(1, $1::int)`, copied-2)
 			h.expire(h.job("acme", "ann")) // its event is written in the copy
 			h.publish(1)
 			h.becomeCopy()

@@ -117,8 +117,9 @@ func readWithTime(t *testing.T, value string, alone func(column int) bool) {
 	b.exec(`select @store_content('shared')`)
 	b.recordReports(reportOf(ids[1], notifyq.ReportDelivered))
 	b.endpoint("a", "2 hours", "1 hour")
-	b.exec(`update @webhook_endpoints set enabled_at = now(), missed_since = now()`)
+	b.exec(`update @webhook_endpoints set enabled_at = now(), missed_since = now(), paced_until = now()`)
 	b.exec(`insert into @tenant_endpoints values (now(), 1, now(), now(), now(), now(), gen_random_uuid(), '', 'crm', '', '', '{}', '', '', 'gone')`)
+	b.exec(`update @tenant_endpoints set paced_until = now()`)
 	b.exec(`insert into @webhook_deliveries (id, event_id, endpoint_id, created_at, next_attempt_at, topic, body, published_at, parked_at, parked_reason)
 		select gen_random_uuid(), gen_random_uuid(), w.id, now(), now(), 't', '', s.*
 		  from @tenant_endpoints w, (values (now(), null, null), (null, now(), 'disabled'), (null, null, null)) s`)

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"maps"
 	"os"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -162,7 +162,7 @@ type releasedFeatures struct {
 
 	mu       sync.Mutex
 	secrets  map[string][]string // that the worker decrypted, by URL
-	webhooks *post
+	webhooks notifyqtest.WebhookSender
 }
 
 // takeFeatures checks the stored jobs of featureJobs, repeats their requests, and removes them from jobs.
@@ -173,7 +173,6 @@ func (r *released) takeFeatures(release string, version int, jobs map[uuid.UUID]
 		version:  version,
 		ids:      map[string]uuid.UUID{},
 		secrets:  map[string][]string{},
-		webhooks: acknowledging(),
 	}
 	text, err := os.ReadFile(releasedDir + release + "/application.json")
 	require.NoError(r.t, err)
@@ -281,7 +280,7 @@ func (f *releasedFeatures) configure(cfg *notifyq.WorkerConfig, p notifyq.Provid
 	}}
 	cfg.UnsubscribeURL = "https://notify.example.test/unsubscribe"
 	cfg.TenantWebhooks = &notifyq.TenantWebhooks{
-		EncryptionKeys: []string{f.kept.EncryptionKey}, Sender: f, Retention: 2 * tenYears,
+		EncryptionKeys: []string{f.kept.EncryptionKey}, Sender: &f.webhooks, Headers: f.noteSecrets, Retention: 2 * tenYears,
 		Relay: notifyq.RelayConfig{PollInterval: 50 * time.Millisecond},
 	}
 	if f.people != nil {
@@ -290,11 +289,11 @@ func (f *releasedFeatures) configure(cfg *notifyq.WorkerConfig, p notifyq.Provid
 	}
 }
 
-func (f *releasedFeatures) Publisher(url string, secrets []string) (notifyq.Publisher, error) {
+func (f *releasedFeatures) noteSecrets(_ context.Context, m notifyq.WebhookMessage) (map[string]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.secrets[url] = slices.Clone(secrets)
-	return f.webhooks, nil
+	f.secrets[m.Endpoint.URL] = m.Secrets
+	return nil, nil
 }
 
 // holdOverdueFallback pauses SMS until the waiting alert is sent. After ten years, its fallback is overdue, and the stored circuit of

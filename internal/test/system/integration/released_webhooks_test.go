@@ -2,10 +2,13 @@ package integration
 
 import (
 	"encoding/json"
+	"slices"
 
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
 )
 
 // See testdata/released/maker/webhooks.go.
@@ -29,7 +32,7 @@ func (f *releasedFeatures) repeatOwnWebhooks() {
 func (f *releasedFeatures) requireOwnWebhooksDelivered() {
 	f.t.Helper()
 	for name, want := range f.kept.Webhooks {
-		sent := f.webhooks.sent(want.ID)
+		sent := slices.DeleteFunc(f.webhooks.Requests(), func(r notifyq.WebhookRequest) bool { return r.EventID != want.ID })
 		if name == "delivered" {
 			assert.Empty(f.t, sent, name)
 			continue

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -72,6 +73,93 @@ func TestApplicationsWebhookReachesOnlyEndpointsThatAskedForIt(t *testing.T) {
 	require.Equal(t, []string{"empty", "star"}, h.subscribersOf(notifyq.TopicSent))
 }
 
+func TestFilterSelectsAllOfTheApplicationsOrNotifyqsTopics(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	offered := []string{"@notifyq"}
+	for i := range 60 {
+		offered = append(offered, fmt.Sprint("topic", i, ".changed"))
+	}
+	h.offer(offered...)
+	h.create("acme", "crm", "@application")
+	h.create("acme", "own", "@notifyq")
+
+	h.offer(append(offered, "request.approved")...)
+	for _, topic := range []string{"topic59.changed", "request.approved"} {
+		h.sendWebhook("acme", notifyq.WebhookEvent{Topic: topic, Data: []byte("{}")})
+		require.Equal(t, []string{"crm"}, h.subscribersOf(topic))
+	}
+
+	h.worker()
+	h.job("acme", "ann")
+	h.awaitRequests("own", 1)
+	require.Equal(t, []string{"own"}, h.subscribersOf(notifyq.TopicSent))
+}
+
+func TestWebhookWithTheIDOfAJobsEventNeitherBlocksNorReplacesIt(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.offer(invoicePaid, "@notifyq")
+	h.create("acme", "crm", invoicePaid, notifyq.TopicSent)
+
+	job := h.job("acme", "ann")
+	event := paid("{}")
+	event.ID = one[uuid.UUID](h.bundle, `select @event_id($1, 2::smallint, 0)`, job)
+
+	h.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
+		for _, want := range []int{1, 0} {
+			_, deliveries, err := h.acme.SendTx(t.Context(), tx, event)
+			require.NoError(t, err)
+			require.Equal(t, want, deliveries)
+		}
+
+		h.worker()
+		h.await(job, notifyq.StatusSent)
+	})
+
+	for _, request := range h.awaitRequests("crm", 2) {
+		require.Equal(t, event.ID.String(), request.header.Get("webhook-id"))
+	}
+
+	found, _, err := h.acme.Deliveries(t.Context(), "crm", notifyq.WebhookDeliveryFilter{EventID: event.ID})
+	require.NoError(t, err)
+	require.Len(t, found, 2)
+}
+
+func TestSQLSendsDataOfEveryJSONType(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.offer(invoicePaid)
+	h.create("acme", "crm", invoicePaid)
+
+	for data, want := range map[string]string{
+		`'{"a":1}'`:                  `{"a":1}`,
+		`'{"a":2}'::varchar`:         `{"a":2}`,
+		`'{"a":3}'::json`:            `{"a":3}`,
+		`jsonb_build_object('a', 4)`: `{"a": 4}`,
+	} {
+		require.Equal(t, 1, one[int](h.bundle, `select @send_webhook(tenant => 'acme', topic => $1, data => `+data+`)`, invoicePaid))
+		require.Equal(t, 1, one[int](h.bundle, `select deliveries from @try_send_webhook('acme', $1, `+data+`, null)`, invoicePaid))
+		require.Equal(t, 2, h.count(`@webhook_deliveries where position(convert_to($1, 'UTF8') in body) > 0`, want), data)
+	}
+
+	for data, want := range map[string]string{
+		`null`:        "data: must be a JSON object",
+		`null::jsonb`: "data: must be a JSON object",
+		`'[]'::json`:  "data: must be a JSON object",
+		`'[]'::jsonb`: "data: must be a JSON object",
+		`jsonb_build_object('a', repeat('x', 300000))`:                    "data: must be at most 256 KiB",
+		`jsonb_build_object('a', repeat('x', 2000000))`:                   "data: must be at most 256 KiB",
+		`('{"a":[' || repeat('1e131071,', 10000) || '1]}')::jsonb`:        "data: must be at most 256 KiB", // 1.3 GB as text
+		`('{"a":' || repeat('[', 256) || repeat(']', 256) || '}')::jsonb`: "data: must be nested at most 256 deep",
+	} {
+		require.Equal(t, want, one[string](h.bundle, `select error from @try_send_webhook('acme', $1, `+data+`)`, invoicePaid), data)
+
+		_, err := h.Pool.Exec(t.Context(), h.sql(`select @send_webhook('acme', $1, `+data+`)`), invoicePaid)
+		require.Equal(t, "22023", store.Code(err), data)
+	}
+}
+
 func TestNewFiltersCannotExposeEventsThatAreNotOffered(t *testing.T) {
 	t.Parallel()
 	h := newHookFixture(t)
@@ -87,7 +175,7 @@ func TestNewFiltersCannotExposeEventsThatAreNotOffered(t *testing.T) {
 	}
 
 	var refusal *notifyq.InvalidError
-	for _, filter := range [][]string{nil, {"*"}, {"n*"}, {invoicePaid, notifyq.TopicFailed}} {
+	for _, filter := range [][]string{nil, {"*"}, {"@notifyq"}, {"n*"}, {invoicePaid, notifyq.TopicFailed}} {
 		_, _, err := h.acme.Create(ctx, "new", notifyq.WebhookSettings{URL: h.url, Events: filter}, h.op)
 		assert.ErrorAs(t, err, &refusal, "%q", filter)
 		assert.ErrorAs(t, update("erp", filter...), &refusal, "%q", filter)
@@ -183,7 +271,6 @@ func TestRefusedWebhookLeavesTheTransactionUsable(t *testing.T) {
 
 		for field, events := range map[string][]notifyq.WebhookEvent{
 			"Topic": {{Topic: "invoice.voided"}, {Topic: "@notifyq"}, {Topic: notifyq.TopicSent}},
-			"ID":    {{Topic: invoicePaid, Data: []byte("{}"), ID: uuid.MustParse("019b0000-0000-8000-8000-000000000000")}},
 			"Data": {
 				paid(""), paid("[]"), paid("null"), paid("{"), paid(`{},"tenant":"globex"`), paid("\ufeff{}"),
 				paid("{\"a\":\"\xff\"}"), paid("{\"a\":\"\x00\"}"), paid("{}" + strings.Repeat(" ", notifyq.MaxWebhookDataBytes)),
@@ -305,18 +392,15 @@ func TestRunDueSendsWebhooksToAnEndpointThatHasFailed(t *testing.T) {
 	h.status.Store(http.StatusInternalServerError)
 	h.sendWebhook("acme", paid("{}"))
 	require.NoError(t, notifyqtest.RunDue(ctx, h.Pool, cfg))
+	require.Len(t, h.received("crm"), 2, "both attempts")
 
 	h.status.Store(http.StatusOK)
 	h.sendWebhook("acme", paid("{}"))
 	require.NoError(t, notifyqtest.RunDue(ctx, h.Pool, cfg))
-	require.Len(t, h.received("crm"), 2, "the new event")
-
-	require.NoError(t, notifyqtest.Advance(ctx, h.Pool, h.Schema, 2*time.Hour))
-	require.NoError(t, notifyqtest.RunDue(ctx, h.Pool, cfg))
-	require.Len(t, h.received("crm"), 3, "the retry")
+	require.Len(t, h.received("crm"), 3, "the new event")
 
 	h.status.Store(http.StatusTooManyRequests)
 	h.burst("acme", 500, `{"a":1}`)
 	require.NoError(t, notifyqtest.RunDue(ctx, h.Pool, cfg))
-	require.Less(t, len(h.received("crm")), 100, "it does not wait for an open circuit")
+	require.Less(t, len(h.received("crm")), 100, "it does not wait for the lowered rate")
 }

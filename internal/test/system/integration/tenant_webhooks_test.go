@@ -282,7 +282,7 @@ func TestTenantWebhookDeliveriesOfCrashedRelaysAndDeletedEndpoints(t *testing.T)
 		_, err := h.acme.SendTest(t.Context(), name, h.op)
 		require.NoError(t, err)
 	}
-	h.exec(`update @webhook_deliveries set claim_token = id, locked_by = 'crashed'`)
+	h.exec(`update @webhook_deliveries set claim_token = id, locked_by = 'crashed', topic = 'invoice.paid'`) // a test gets no second attempt
 	h.exec(`delete from @tenant_endpoints where name = 'deleted'`)
 	h.create("acme", "deleted")
 	h.worker()
@@ -372,7 +372,7 @@ func TestTenantWebhookWorkerAppliesItsOwnAllowList(t *testing.T) {
 	require.NoError(t, err)
 	h.worker()
 	h.job("acme", "ann")
-	require.Contains(t, h.awaitLog(notifyq.WebhookParked, 1)[0].LastError, "public internet, or to a range that the operator allows for tenants")
+	require.Contains(t, h.awaitLog(notifyq.WebhookParked, 1)[0].LastError, "public internet, or to a private range that is allowed")
 	require.Empty(t, h.received("crm"))
 }
 

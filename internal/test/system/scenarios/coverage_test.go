@@ -97,6 +97,9 @@ var situations = map[string]func(*job) bool{
 	"a crash interrupts a webhook":        nil,
 	"a purge refuses a webhook":           nil,
 	"an endpoint refuses a webhook":       nil,
+	"an endpoint takes all topics":        nil,
+	"a webhook has a bare body":           nil,
+	"a moved endpoint gets an event":      nil,
 	"an endpoint gets a job's event":      nil,
 }
 

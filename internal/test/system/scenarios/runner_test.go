@@ -114,6 +114,9 @@ func (r *runner) play(ctx context.Context, s script) ([]violation, error) {
 	if err := r.drainWebhooks(ctx); err != nil {
 		return nil, fmt.Errorf("webhooks: %w", err)
 	}
+	if err := r.checkWebhookLogs(ctx); err != nil {
+		return nil, fmt.Errorf("delivery log: %w", err)
+	}
 	if found, err := r.check(ctx); err != nil || len(found) > 0 || r.backup == nil {
 		return found, err
 	}

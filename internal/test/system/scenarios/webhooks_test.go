@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -37,6 +38,7 @@ var subscriptions = map[string][]string{
 	"invoice.*,invoice.paid": {"invoice.paid", "invoice.voided"},
 	"*,invoice.voided":       {"invoice.voided"},
 	"notification.*,order.*": {"order.paid"},
+	"@application":           webhookTopics,
 }
 
 // addWebhooks gives the tenants of some scripts endpoints, and sends them the application's events. It draws from its own
@@ -62,7 +64,7 @@ func addWebhooks(s script, seed uint64) script {
 		g.insertAnywhere(newStep("webhook %s to=%s via=%s %s", event, g.pick(people...), g.pick(webhookRoutes...), options))
 	}
 
-	filters := slices.Sorted(maps.Keys(subscriptions))
+	filters := filter(slices.Sorted(maps.Keys(subscriptions)), func(f string) bool { return f != "@application" })
 	for i := range 3 {
 		g.insertAnywhere(newStep("endpoint name=late%d tenant=%s events=%s", i, g.tenant(), g.pick(filters...)))
 	}
@@ -72,7 +74,28 @@ func addWebhooks(s script, seed uint64) script {
 			newStep("endpoint name=billing-%[1]s tenant=%[1]s events=%[2]s", tenant, g.pick("invoice.*", "invoice.paid")),
 			newStep("endpoint name=other-%[1]s tenant=%[1]s events=%[2]s", tenant, g.pick(filters...)))
 	}
+
+	g.moveEndpoints()
 	return g.script
+}
+
+// moveEndpoints gives some endpoints what they had in an earlier system: a secret, a header, a bare body and all topics.
+func (g *generator) moveEndpoints() {
+	for i := range g.script {
+		s := &g.script[i]
+		if s.verb != "endpoint" {
+			continue
+		}
+
+		for _, option := range []string{"imported", "header", "body=data"} {
+			if g.IntN(3) == 0 {
+				s.args = append(s.args, option)
+			}
+		}
+		if at := slices.Index(s.args, "events=invoice.*"); at >= 0 && g.IntN(2) == 0 {
+			s.args[at] = "events=@application"
+		}
+	}
 }
 
 // addWebhooksBesideSteps sends an event before each step that it must outlast. Random places would rarely meet them.
@@ -112,6 +135,14 @@ type tenantEndpoint struct {
 
 func (e *tenantEndpoint) url() string { return "https://hooks.example/" + e.text("name") }
 
+// login is the value of the endpoint's header Authorization, if it has one.
+func (e *tenantEndpoint) login() string {
+	if !e.has("header") {
+		return ""
+	}
+	return "Bearer " + e.text("name")
+}
+
 // takesOwn reports whether the filter matches one of notifyq's topics.
 func (e *tenantEndpoint) takesOwn(topic string) bool {
 	return !e.has("events") || slices.ContainsFunc(strings.Split(e.text("events"), ","), func(pattern string) bool {
@@ -143,7 +174,7 @@ type webhook struct {
 
 type webhookRequest struct {
 	notifyq.Event
-	secrets  []string
+	header   http.Header
 	start    moment
 	accepted bool
 }
@@ -172,10 +203,17 @@ func (r *runner) tenantWebhooks(sender notifyq.WebhookSender) *notifyq.TenantWeb
 // fakeSender is the tenants' servers. A client's sender has no fleet, because it only validates URLs.
 type fakeSender struct{ *fleet }
 
-func (s fakeSender) Publisher(url string, secrets []string) (notifyq.Publisher, error) {
-	return notifyq.PublisherFunc(func(ctx context.Context, e notifyq.Event) error {
-		return s.receive(ctx, url, &webhookRequest{Event: e, secrets: secrets})
-	}), nil
+func (fakeSender) CheckURL(string) error { return nil }
+
+func (s fakeSender) Send(ctx context.Context, r notifyq.WebhookRequest) (notifyq.WebhookResponse, error) {
+	event := notifyq.Event{ID: r.EventID, Topic: r.Topic, Key: r.Header.Get("X-Webhook-Key"), Body: r.Body}
+	err := s.receive(ctx, r.Endpoint.URL, &webhookRequest{Event: event, header: r.Header})
+	return notifyq.WebhookResponse{Status: http.StatusOK}, err
+}
+
+func (q *webhookRequest) signedBy(secret string) bool {
+	_, err := notifyq.VerifyWebhook(q.header, q.Body, []string{secret}, day)
+	return err == nil
 }
 
 // receive waits during a block, as a provider does. It fails an endpoint's first request for an event with the argument refuse.
@@ -215,8 +253,19 @@ func (r *runner) addEndpoint(ctx context.Context, s step) error {
 	r.mu.Unlock()
 
 	settings := notifyq.WebhookSettings{URL: e.url(), Events: strings.Fields(strings.ReplaceAll(s.text("events"), ",", " "))}
+	settings.Body = notifyq.WebhookBody(s.text("body"))
+	if s.has("header") {
+		settings.Headers = map[string]string{"Authorization": e.login()}
+	}
+	if s.has("imported") {
+		settings.Secret = "the plain secret of the endpoint " + s.text("name")
+	}
+
 	_, secret, err := r.client(s).WebhookEndpoints().Create(ctx, s.text("name"), settings, op)
 	e.secret = secret
+	if s.has("imported") {
+		e.secret = base64.StdEncoding.EncodeToString([]byte(settings.Secret))
+	}
 	e.begin = r.mark()
 	return err
 }
@@ -369,6 +418,33 @@ func (r *runner) drainWebhooks(ctx context.Context) error {
 	return nil
 }
 
+// checkWebhookLogs compares the log of each of the application's events with its requests. A crash can log an attempt that has not
+// reached the endpoint.
+func (r *runner) checkWebhookLogs(ctx context.Context) error {
+	for _, e := range r.endpoints {
+		for _, w := range e.owed {
+			requests := e.requestsFor(w.id)
+			if len(requests) == 0 { // webhooksArrive reports it
+				continue
+			}
+
+			d, err := r.client(e.step).WebhookEndpoints().Delivery(ctx, e.text("name"), w.id)
+			if err != nil {
+				return fmt.Errorf("%q at %q: %w", w.step, e.step, err)
+			}
+
+			succeeded := filter(d.Attempts, func(a notifyq.WebhookAttempt) bool { return a.Error == "" })
+			switch {
+			case string(d.Body) != string(requests[0].Body):
+				return fmt.Errorf("%q got %s, but its log has %s", e.step, requests[0].Body, d.Body)
+			case len(d.Attempts) < len(requests) || len(succeeded) != 1 || d.LastStatus != http.StatusOK:
+				return fmt.Errorf("%q got %q %d times, but its log has %+v", e.step, w.step, len(requests), d.Attempts)
+			}
+		}
+	}
+	return nil
+}
+
 // An endpoint accepts each event that was committed for it, and the sent event of each later job if its filter matches.
 func webhooksArrive(l *ledger, fail failFunc) {
 	erased := slices.ContainsFunc(l.withdrawals, (*withdrawal).erases) // which deletes the deliveries of jobs' events
@@ -406,13 +482,21 @@ func webhooksReachOnlySubscribers(l *ledger, fail failFunc) {
 			err := json.Unmarshal(q.Body, &body)
 
 			w := e.owes(q.ID)
+			bare := w != nil && e.text("body") == "data"
+			if bare {
+				body.Type = q.Topic
+				body.Data = q.Body
+			}
+
 			switch {
-			case err != nil || body.EventID != q.ID || body.Tenant != e.text("tenant"):
+			case err != nil || (!bare && (body.EventID != q.ID || body.Tenant != e.text("tenant"))):
 				fail("%q got %s", e.step, q.Body)
 			case l.runs[q.start.run].always(settings.holdsWebhooks):
 				fail("%q got a request despite the list of allowed recipients", e.step)
-			case !slices.Equal(q.secrets, []string{e.secret}):
+			case !q.signedBy(e.secret):
 				fail("%q got a request with another secret", e.step)
+			case q.header.Get("Authorization") != e.login():
+				fail("%q got a request with the login %q", e.step, q.header.Get("Authorization"))
 			case !slices.Contains(webhookTopics, q.Topic):
 				if !e.takesOwn(q.Topic) {
 					fail("%q got %s", e.step, q.Topic)
@@ -465,6 +549,16 @@ func reachWebhookSituations(l *ledger) {
 				l.reach("a crash interrupts a webhook")
 			case l.runs[q.start.run].always(paused):
 				l.reach("a webhook passes its tenant's pause")
+			}
+
+			if e.has("imported") && e.has("header") {
+				l.reach("a moved endpoint gets an event")
+			}
+			if w != nil && e.text("body") == "data" {
+				l.reach("a webhook has a bare body")
+			}
+			if w != nil && e.text("events") == "@application" {
+				l.reach("an endpoint takes all topics")
 			}
 
 			erasesItsAddress := func(erasure *withdrawal) bool {

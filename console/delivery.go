@@ -1,0 +1,95 @@
+package console
+
+import (
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+)
+
+// deliveryPage is the template data for the delivery of an event to a tenant's endpoint.
+type deliveryPage struct {
+	AsOf     stamp
+	Endpoint webhook
+	Delivery notifyq.WebhookDelivery
+	Attempts []webhookAttempt // newest first
+	HasJob   bool
+}
+
+func serveDelivery(req *request) error {
+	event, err := uuid.Parse(req.r.PathValue("event"))
+	if err != nil {
+		return errNoWebhook
+	}
+	if event == uuid.Nil {
+		return errNoWebhook
+	}
+
+	asOf, err := req.newStamp()
+	if err != nil {
+		return err
+	}
+
+	hook, err := req.webhook()
+	if err != nil {
+		return err
+	}
+
+	delivery, err := req.clientOf(hook.Tenant).WebhookEndpoints().Delivery(req.ctx(), hook.ID, event)
+	if err != nil {
+		return replaceNotFound(err, errNoWebhook)
+	}
+	if req.viewer.NoReveal {
+		delivery = withoutPersonalData(delivery)
+	}
+
+	page := deliveryPage{AsOf: asOf, Endpoint: hook, Delivery: delivery, HasJob: delivery.JobID != uuid.Nil && !req.isPortal()}
+	for _, attempt := range slices.Backward(delivery.Attempts) {
+		if req.isPortal() {
+			attempt.Error = errorForCustomer(attempt)
+		}
+		page.Attempts = append(page.Attempts, webhookAttempt{attempt})
+	}
+
+	req.render(http.StatusOK, "delivery", "Delivery of "+delivery.Topic, page)
+	return nil
+}
+
+func withoutPersonalData(d notifyq.WebhookDelivery) notifyq.WebhookDelivery {
+	d = d.WithoutBodies()
+	d.LastError = maskedText(d.LastError)
+	for i := range d.Attempts {
+		d.Attempts[i].Error = maskedText(d.Attempts[i].Error)
+	}
+	return d
+}
+
+// Sending reports whether a result is expected within seconds.
+func (p deliveryPage) Sending() bool {
+	return p.Delivery.State == notifyq.WebhookPending && p.Delivery.Failures == 0
+}
+
+// Body returns the request body as text.
+func (p deliveryPage) Body() string { return string(p.Delivery.Body) }
+
+// webhookAttempt adds template methods to an attempt.
+type webhookAttempt struct{ notifyq.WebhookAttempt }
+
+// Result returns the status, as in "422 Unprocessable Entity".
+func (a webhookAttempt) Result() string {
+	if a.Status == 0 {
+		return "No response"
+	}
+	return strings.TrimSpace(strconv.Itoa(a.Status) + " " + http.StatusText(a.Status))
+}
+
+// Explained reports whether the status says all that the error does.
+func (a webhookAttempt) Explained() bool { return a.Status >= http.StatusBadRequest }
+
+// Took returns the duration.
+func (a webhookAttempt) Took() string { return formatNumber(int(a.Duration/time.Millisecond)) + " ms" }

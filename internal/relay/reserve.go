@@ -1,0 +1,173 @@
+package relay
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Silent endpoints keep their slots and memory until the timeout, and a relay cannot tell in advance which are silent. Suppose that
+// 2,000 of them each have a delivery of 250 kB:
+//
+//  1. The lanes take the shared part of the relay in turn. That is half of the memory and three quarters of the slots.
+//  2. The rest is the reserve. Every reserveWindow, it grants only as much as it can keep granting until the first sends time out.
+//     A send that ends returns its grant at once.
+//  3. The reserve serves the newest lane first. Another tenant's delivery therefore waits for one window, and not for the 2,000.
+//
+// Endpoints that have been responding have a grant of their own, so they do not wait for the others' window. Small bodies need only
+// a slot, because the slots bound their memory.
+
+const (
+	reserveWindow = 500 * time.Millisecond
+
+	// Each grant lasts for 64 windows, or 32 s, if all of its sends hang. A grant's last body may exceed grantBytes.
+	grantsInReserve = 64
+	grantBytes      = 128 << 10
+	reservedBytes   = maxBodyBytes / 2
+
+	// maxClaimBytes keeps a claim short, because the next endpoint waits for it.
+	maxClaimBytes = 8 << 20
+
+	// A claim that uses the reserve examines and sorts all lanes. A pause afterwards limits the CPU time for that.
+	grantPausePerLane = 5 * time.Microsecond
+)
+
+// reservedSlots is 0 for a relay that is too small to keep a reserve for long.
+func reservedSlots(concurrency int) int {
+	if concurrency < 4*grantsInReserve {
+		return 0
+	}
+	return concurrency / 4
+}
+
+// smallBody is the size up to which bodies take at most a quarter of the memory, even in all slots.
+func smallBody(concurrency int) int { return maxBodyBytes / 4 / concurrency }
+
+// A grantKind says which grant of the reserve a delivery uses.
+type grantKind uint8
+
+const (
+	noGrant         grantKind = iota
+	responsiveGrant           // the endpoint's last send succeeded, and it is quick
+	otherGrant
+	grantKinds
+)
+
+// A budget is what a claim may still take.
+type budget struct {
+	slots int
+	bytes int // for large bodies
+}
+
+// A candidate is a lane whose endpoint has room.
+type candidate struct {
+	lane       *lane
+	part       store.DeliveryLane
+	large      int // the size of its largest known body, or 0 if that is small
+	responsive bool
+	failing    bool // its last send failed
+}
+
+// A claimPlan divides a claim among lanes.
+type claimPlan struct {
+	parts  []store.DeliveryLane
+	grants map[string]grantKind // of the endpoints that use the reserve
+}
+
+// share divides the shared part equally among the first candidates, and returns those that get nothing.
+func (p *claimPlan) share(candidates []candidate, shared budget) (left []candidate) {
+	var parts []store.DeliveryLane
+	bytes := shared.bytes
+	for _, c := range candidates {
+		if len(parts) >= shared.slots || (c.large > 0 && bytes <= 0) {
+			left = append(left, c)
+			continue
+		}
+
+		bytes -= c.large
+		c.part.Bytes = max(shared.bytes, 0)
+		parts = append(parts, c.part)
+	}
+
+	for i, part := range parts {
+		part.Limit = min(part.Limit, shared.slots/(len(parts)-i))
+		shared.slots -= part.Limit
+		p.add(part)
+	}
+	return left
+}
+
+// grant serves candidates from the reserve, with up to free slots in all.
+func (p *claimPlan) grant(candidates []candidate, grants [grantKinds]budget, free int) {
+	p.grants = make(map[string]grantKind)
+	slices.SortFunc(candidates, reserveOrder)
+
+	for _, c := range candidates {
+		kind := responsiveGrant
+		if !c.responsive {
+			kind = otherGrant
+			c.part.Limit = min(c.part.Limit, 1-c.part.Held)
+		}
+
+		// A lane with a backlog leaves half of the grant to the next.
+		grant := &grants[kind]
+		c.part.Limit = min(c.part.Limit, (grant.slots+1)/2, free)
+		if c.part.Limit <= 0 || (c.large > 0 && grant.bytes <= 0) {
+			continue
+		}
+
+		c.part.Bytes = max(grant.bytes, 0)
+		grant.bytes -= c.large
+		grant.slots -= c.part.Limit
+		free -= c.part.Limit
+
+		p.add(c.part)
+		p.grants[c.part.Endpoint] = kind
+	}
+}
+
+// reserveOrder puts failing endpoints last, and busy ones before those. Otherwise, the newest lane is first.
+func reserveOrder(a, b candidate) int {
+	switch {
+	case a.failing && !b.failing:
+		return 1
+	case b.failing && !a.failing:
+		return -1
+	}
+	return cmp.Or(cmp.Compare(a.part.Held, b.part.Held), b.lane.openedAt.Compare(a.lane.openedAt), b.lane.Due.Compare(a.lane.Due))
+}
+
+func (p *claimPlan) add(part store.DeliveryLane) {
+	part.Newest = min(part.Newest, part.Limit)
+	p.parts = append(p.parts, part)
+}
+
+func (p *claimPlan) slots() int {
+	n := 0
+	for _, part := range p.parts {
+		n += part.Limit
+	}
+	return n
+}
+
+// grantsLeft returns what the sends of the last reserveWindow have left of each grant. again is when the first of them stops counting.
+func (f *inFlight) grantsLeft(now time.Time) (grants [grantKinds]budget, again time.Time) {
+	whole := budget{slots: max(reservedSlots(f.size)/grantsInReserve, 1), bytes: grantBytes}
+	grants[responsiveGrant] = whole
+	grants[otherGrant] = whole
+
+	granted := f.pick(func(e *Event) bool { return e.grant != noGrant && now.Sub(e.arrivedAt) < reserveWindow })
+	for _, e := range granted {
+		grants[e.grant].slots--
+		if e.size > smallBody(f.size) {
+			grants[e.grant].bytes -= e.size
+		}
+
+		if end := e.arrivedAt.Add(reserveWindow); again.IsZero() || end.Before(again) {
+			again = end
+		}
+	}
+	return grants, again
+}

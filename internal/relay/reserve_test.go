@@ -1,0 +1,115 @@
+package relay
+
+import (
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// crowd runs a relay's planning of claims in virtual time. Each endpoint has at most one due delivery.
+type crowd struct {
+	simulation
+	relay   *Relay
+	sentAt  map[string]time.Time
+	maxHeld int // bytes
+}
+
+func newCrowd() *crowd {
+	c := &crowd{sentAt: map[string]time.Time{}}
+	c.now = time.Now()
+	c.relay = New(Config{Logger: slog.New(slog.DiscardHandler), Concurrency: 2000, Tenants: true, Random: rand.Float64})
+	c.tick()
+	return c
+}
+
+func (c *crowd) arrive(name string, size int) {
+	c.relay.claimer.lanes.add([]store.DueEndpoint{{ID: name, Due: c.now, FoundAt: c.now, Size: size}}, time.Time{})
+}
+
+// tick makes a claim. Only the endpoint named "other" answers, and the rest time out.
+func (c *crowd) tick() {
+	c.in(100*time.Millisecond, c.tick)
+
+	flight, claimer := c.relay.inFlight, c.relay.claimer
+	flight.requestClaim()
+	room, _ := flight.room(c.now, flight.size)
+	if room.events == 0 {
+		return
+	}
+
+	plan := claimer.planLanes(room, c.now)
+	var events []*Event
+	for _, part := range plan.parts {
+		size := claimer.lanes.byID[part.Endpoint].Size
+		e := &Event{size: size, arrivedAt: c.now, grant: plan.grants[part.Endpoint]}
+		events = append(events, e)
+		c.sentAt[part.Endpoint] = c.now
+		delete(claimer.lanes.byID, part.Endpoint)
+
+		takes := 30 * time.Second
+		if part.Endpoint == "other" {
+			takes = 10 * time.Millisecond
+		}
+		c.in(takes, func() {
+			flight.markOutcomeKnown(e)
+			flight.remove([]*Event{e})
+		})
+	}
+
+	claimer.lanes.queue = slices.DeleteFunc(claimer.lanes.queue, func(l *lane) bool { return claimer.lanes.byID[l.ID] == nil })
+	flight.add(events, true)
+	c.maxHeld = max(c.maxHeld, flight.bytes)
+}
+
+func TestSilentEndpointsDoNotDelayAnotherTenant(t *testing.T) {
+	t.Parallel()
+	const small, large = 100, 250_000
+	for _, test := range []struct{ silent, theirSize, ownSize int }{
+		{300, large, small}, {300, large, large}, {2000, large, small}, {2000, large, large}, {2500, small, small}, {2500, small, large},
+	} {
+		c := newCrowd()
+		for i := range test.silent {
+			c.arrive(fmt.Sprint(i), test.theirSize)
+		}
+
+		for range 30 {
+			c.runFor(330 * time.Millisecond)
+			c.arrive("other", test.ownSize)
+			arrived := c.now
+			c.runFor(reserveWindow + 100*time.Millisecond)
+			require.False(t, c.sentAt["other"].Before(arrived), "%+v", test)
+		}
+
+		require.LessOrEqual(t, c.maxHeld, maxBodyBytes, "%+v", test)
+	}
+}
+
+func TestSilentEndpointsAllGetTheirTurn(t *testing.T) {
+	t.Parallel()
+	c := newCrowd()
+	for i := range 300 {
+		c.arrive(fmt.Sprint(i), 250_000)
+	}
+
+	c.runFor(65 * time.Second)
+	require.Equal(t, 300, len(c.sentAt))
+}
+
+func TestResponsiveEndpointDoesNotWaitForTheGrantOfOthers(t *testing.T) {
+	t.Parallel()
+	of := func(name string, responsive bool) candidate {
+		return candidate{lane: &lane{}, part: store.DeliveryLane{Endpoint: name, Limit: 10}, large: 250_000, responsive: responsive}
+	}
+
+	var plan claimPlan
+	grants := [grantKinds]budget{responsiveGrant: {slots: 7, bytes: grantBytes}, otherGrant: {slots: 6, bytes: -1}}
+	plan.grant([]candidate{of("unknown", false), of("known", true)}, grants, 500)
+	require.Equal(t, []store.DeliveryLane{{Endpoint: "known", Limit: 4, Bytes: grantBytes}}, plan.parts)
+}

@@ -1,0 +1,276 @@
+package integration
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/publishers/webhook"
+)
+
+func TestDeliverysFirst429sUseNoAttempt(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.offer(invoicePaid)
+	h.cfg.Relay.MaxAttempts = 1
+	h.status.Store(http.StatusTooManyRequests)
+	h.create("acme", "crm", invoicePaid)
+	id, _ := h.sendWebhook("acme", paid("{}"))
+
+	w := h.worker()
+	require.Eventually(t, func() bool { return h.count("@webhook_deliveries where throttle_count > 0") == 1 }, patience, poll)
+	require.Eventually(t, func() bool { return h.count("@tenant_endpoints where paced_until is not null") == 1 }, patience, poll)
+	require.NoError(t, w.stop())
+	require.Contains(t, h.awaitLog(notifyq.WebhookPending, 1)[0].LastError, "429")
+	require.Equal(t, 1, h.count("@webhook_deliveries where failure_count = 0"))
+
+	// Another worker continues the count.
+	h.exec(`update @webhook_deliveries set throttle_count = 19, next_attempt_at = now()`)
+	h.exec(`update @tenant_endpoints set paced_until = now()`)
+	before := len(h.received("crm"))
+	w = h.worker()
+	require.Equal(t, 1, h.awaitLog(notifyq.WebhookParked, 1)[0].Failures)
+	require.NoError(t, w.stop())
+	require.Len(t, h.received("crm"), before+2)
+
+	_, _, err := h.acme.Replay(t.Context(), "crm", notifyq.WebhookDeliveryFilter{EventID: id}, h.op)
+	require.NoError(t, err)
+	require.Equal(t, 1, h.count("@webhook_deliveries where throttle_count is null and parked_at is null"))
+}
+
+func TestOperatorsEventsFirst429sUseNoAttempt(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.status.Store(http.StatusTooManyRequests)
+	h.exec(`insert into @outbox_events (id, topic, key, body, throttle_count) values (gen_random_uuid(), 'order.paid', '', '{}', 19)`)
+
+	publisher := newOperatorsWebhook(t, h.url+"/own", 1)
+	w := h.worker(func(c *notifyq.WorkerConfig) { c.Publisher = publisher })
+	require.Eventually(t, func() bool { return h.count("@outbox_events where parked_reason = 'exhausted'") == 1 }, patience, poll)
+	require.Eventually(t, func() bool { return h.count("@webhook_endpoints where paced_until is not null") == 1 }, patience, poll)
+	require.NoError(t, w.stop())
+	require.Len(t, h.received("own"), 2)
+
+	_, err := h.client.RedriveEvents(t.Context(), notifyq.RedriveEventsParams{Endpoint: "default"})
+	require.NoError(t, err)
+	require.Equal(t, 1, h.count("@outbox_events where throttle_count is null and parked_at is null"))
+}
+
+func newOperatorsWebhook(t *testing.T, url string, maxAttempts int) *webhook.Publisher {
+	t.Helper()
+	publisher, err := webhook.New(webhook.Config{
+		URL:         url,
+		Secrets:     []string{encryptionKey("o")},
+		AllowCIDRs:  []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")},
+		Timeout:     patience,
+		MaxAttempts: maxAttempts,
+	})
+	require.NoError(t, err)
+	t.Cleanup(publisher.CloseIdleConnections)
+	return publisher
+}
+
+func TestEndpointThatAnswersOnly429IsDisabled(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.offer(invoicePaid)
+	h.status.Store(http.StatusTooManyRequests)
+	h.create("acme", "crm", invoicePaid)
+	h.exec(`update @tenant_endpoints set failures = 1, failing_since = now() - interval '6 days'`)
+	h.burst("acme", 50, `{"a":1}`)
+
+	w := h.worker()
+	h.awaitRequests("crm", 1)
+	require.NoError(t, w.stop()) // it reports when it stops
+	require.Equal(t, 1, h.count("@tenant_endpoints where reason = 'failing'"))
+
+	h.worker()
+	require.Eventually(t, func() bool { return h.count("@webhook_deliveries where parked_reason = 'disabled'") == 50 }, patience, poll)
+}
+
+func TestOneRelayAtATimeHoldsAPacingLease(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.create("acme", "crm")
+	deliveries := store.New(h.Schema, store.Guards{})
+	deliveries.UseDeliveries()
+	take := func(relay byte) bool {
+		leases, err := deliveries.TakePacingLeases(t.Context(), h.Pool, [16]byte{relay}, []store.PacingLease{{EndpointKey: h.endpointKey(), Length: time.Hour}})
+		require.NoError(t, err)
+		require.Greater(t, leases[0].Length, 30*time.Minute)
+		return leases[0].Held
+	}
+
+	require.True(t, take(1))
+	require.False(t, take(2))
+	require.True(t, take(1))
+
+	h.burst("acme", 1, `{"a":1}`)
+	require.Zero(t, h.deliveryLag(), "more workers are no remedy")
+
+	h.exec(`update @tenant_endpoints set paced_until = now()`)
+	require.True(t, take(2))
+}
+
+// endpointKey returns the key of the only endpoint.
+func (h *hookFixture) endpointKey() store.EndpointKey {
+	return store.EndpointKey{
+		Name:   one[string](h.bundle, `select id from @tenant_endpoints`),
+		Target: one[string](h.bundle, `select target from @tenant_endpoints`),
+	}
+}
+
+func TestSystemManySilentEndpointsWithLargeBodiesDoNotBlockAnotherTenant(t *testing.T) {
+	t.Parallel()
+	h := newBacklogFixture(t)
+	large := `{"a":"` + strings.Repeat("x", 250_000) + `"}`
+	for i := range 300 {
+		h.create(fmt.Sprint("t", i), "hang", invoicePaid)
+		h.burst(fmt.Sprint("t", i), 1, large)
+	}
+	h.create("acme", "crm", invoicePaid)
+
+	w := h.worker()
+	h.awaitRequests("hang", 135) // more than the shared memory holds
+	for i, data := range []string{large, "{}", large} {
+		h.sendWebhook("acme", paid(data))
+		h.awaitRequests("crm", i+1)
+	}
+
+	require.Less(t, len(h.received("hang")), 270, "at most 64 MiB are in flight")
+	require.ErrorIs(t, w.drain(), notifyq.ErrDrainTimeout)
+}
+
+const disabledEvents = "@outbox_events where topic = 'notifyq.endpoint.disabled'"
+
+func TestApplicationLearnsOfADisabledEndpoint(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.offer(invoicePaid)
+	h.status.Store(http.StatusGone)
+	h.create("acme", "crm", invoicePaid)
+	id := h.endpointKey().Name
+	h.burst("acme", 30, `{"a":1}`)
+	h.offer(invoicePaid, "@notifyq")
+	h.create("acme", "everything", "*")
+
+	// Another process relays the outbox, with the default of WEBHOOK_TOPICS.
+	publisher := &notifyqtest.Publisher{}
+	h.worker(func(c *notifyq.WorkerConfig) {
+		c.TenantWebhooks = nil
+		c.Publisher = publisher
+		c.Relay.Topics = "@notifyq"
+	})
+	require.Eventually(t, func() bool { return h.count("@workers") == 1 }, patience, poll)
+
+	h.worker()
+	h.worker()
+	h.awaitLog(notifyq.WebhookParked, 30)
+	require.Eventually(t, func() bool { return h.count(disabledEvents+" and published_at is not null") > 0 }, patience, poll)
+	require.Equal(t, 1, h.count("@outbox_events"))
+	require.Equal(t, 30, h.count("@webhook_deliveries"), "no tenant gets it")
+
+	event := publisher.Of(notifyq.TopicEndpointDisabled)[0]
+	var body map[string]string
+	require.NoError(t, json.Unmarshal(event.Body, &body))
+	require.Equal(t, map[string]string{
+		"eventId":      event.ID.String(),
+		"type":         "notifyq.endpoint.disabled",
+		"timestamp":    body["timestamp"],
+		"tenant":       "acme",
+		"endpointId":   id,
+		"endpointName": "crm",
+		"reason":       "gone",
+	}, body)
+	require.Equal(t, id, event.Key)
+	require.Equal(t, "acme", event.Tenant)
+}
+
+func TestOneEventIsWrittenWhenRelaysDisableAnEndpointAtOnce(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.create("acme", "crm")
+	deliveries := store.New(h.Schema, store.Guards{})
+	deliveries.UseDeliveries()
+	report := store.EndpointReport{EndpointKey: h.endpointKey(), Failures: 1, Gone: true}
+
+	blocker, err := h.Pool.Begin(t.Context())
+	require.NoError(t, err)
+	_, err = blocker.Exec(t.Context(), `select from `+h.Schema+`.tenant_endpoints for update`)
+	require.NoError(t, err)
+
+	errs := make(chan error, 2)
+	for range 2 {
+		go func() {
+			_, _, err := deliveries.ReportTenantEndpoint(t.Context(), h.Pool, report, true)
+			errs <- err
+		}()
+	}
+	require.Eventually(t, func() bool {
+		return h.count("pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'") == 2
+	}, patience, poll)
+	require.NoError(t, blocker.Rollback(t.Context()))
+
+	require.NoError(t, <-errs)
+	require.NoError(t, <-errs)
+	require.Equal(t, 1, h.count(disabledEvents+" and tenant = 'acme'"), "a purge deletes a tenant's events")
+}
+
+func TestDisabledEndpointCausesNoEventThatWouldWaitForever(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.create("acme", "crm")
+	deliveries := store.New(h.Schema, store.Guards{})
+	deliveries.UseDeliveries()
+	eventsOfAReport := func() int {
+		h.exec(`delete from @outbox_events`)
+		h.exec(`update @tenant_endpoints set disabled_at = null, reason = null`)
+		_, _, err := deliveries.ReportTenantEndpoint(t.Context(), h.Pool, store.EndpointReport{EndpointKey: h.endpointKey(), Gone: true}, false)
+		require.NoError(t, err)
+		return h.count(disabledEvents)
+	}
+	runRelay := func(topics string) {
+		h.exec(`insert into @processes (id, role, name, settings, seen_at)
+			values (gen_random_uuid(), 'relay', 'r', $1::text::jsonb, now() + interval '1 hour')`, `[{"relay":{"topics":"`+topics+`"}}]`)
+	}
+
+	require.Zero(t, eventsOfAReport(), "the outbox is not in use")
+	runRelay("@application")
+	require.Zero(t, eventsOfAReport(), "its relay takes other events")
+	require.NoError(t, deliveries.SetRecordEvents(t.Context(), h.Pool, true))
+	require.Equal(t, 1, eventsOfAReport(), "the relay for notifyq's events is down")
+	runRelay("notification.*")
+	require.Zero(t, eventsOfAReport(), "that relay takes only some of them")
+	runRelay("notifyq.endpoint.*")
+	require.Equal(t, 1, eventsOfAReport())
+}
+
+func TestOperatorIsRemindedOfADisabledEndpointForAWeek(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.worker()
+	require.Eventually(t, func() bool { return h.count("@workers") == 1 }, patience, poll)
+	for _, name := range []string{"a", "b", "c", "d", "off"} {
+		h.create("acme", name)
+	}
+	h.exec(`update @tenant_endpoints set disabled_at = now() - ascii(name) * interval '1 s', reason = case name when 'off' then 'manual' else 'gone' end`)
+
+	reminders := h.health(h.client).Reminders
+	require.Len(t, reminders, 1)
+	require.Equal(t, "tenant_endpoint_disabled", reminders[0].Code)
+	require.Equal(t, "Relays have disabled 4 webhook endpoints in the last seven days: a of tenant acme, b of tenant acme, c of tenant acme and 1 more.",
+		reminders[0].Text)
+	require.Empty(t, h.health(h.client.ForTenant("other")).Reminders)
+
+	h.exec(`update @tenant_endpoints set disabled_at = now() - interval '8 days'`)
+	require.Empty(t, h.health(h.client).Reminders)
+}

@@ -1,0 +1,34 @@
+package eventheader
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+)
+
+func TestEndpointMayHaveTenHeadersOfItsOwn(t *testing.T) {
+	t.Parallel()
+	headers := map[string]string{"Authorization": "Bearer a"}
+	for i := range 9 {
+		headers[fmt.Sprint("X-Key-", i)] = "a"
+	}
+	assert.Empty(t, CheckEndpoint(headers))
+	assert.NotEmpty(t, Check(headers), "an event must not have Authorization")
+
+	headers["X-More"] = "a"
+	assert.NotEmpty(t, CheckEndpoint(headers))
+
+	assert.Empty(t, CheckEndpoint(map[string]string{"A": strings.Repeat("a", 4095)}))
+	for _, value := range []string{"", "a\r\nB: c", " a", "ä", strings.Repeat("a", 4096)} {
+		assert.NotEmpty(t, CheckEndpoint(map[string]string{"A": value}), "%q", value)
+	}
+
+	for _, name := range []string{
+		"", "A B", "content_type", "Host", "Proxy-Authorization", "Webhook-Signature", "Metadata", "Metadata-Flavor",
+		"X-aws-ec2-metadata-token",
+	} {
+		assert.NotEmpty(t, CheckEndpoint(map[string]string{name: "a"}), name)
+	}
+}
