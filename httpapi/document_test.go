@@ -39,8 +39,8 @@ func everything(c *standalone.Config) {
 	c.Demo = ok
 }
 
-// usersRoute matches the patterns of package users/api, which are disabled in these tests.
-var usersRoute = regexp.MustCompile(` /(users|notices|categories|me)\b`)
+// disabledRoute matches the patterns of package users/api and of the portal, which are disabled in these tests.
+var disabledRoute = regexp.MustCompile(` /(users|notices|categories|me|webhook-portal-links)\b`)
 
 // document is the OpenAPI document as a client gets it.
 type document struct {
@@ -108,7 +108,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		}
 	}
 	open := slices.DeleteFunc(slices.Clone(s.serves.Patterns()), func(p string) bool {
-		return strings.HasPrefix(p, "GET /docs") || strings.Contains(p, " /unsubscribe/") || p == "GET /openapi.json" || usersRoute.MatchString(p)
+		return strings.HasPrefix(p, "GET /docs") || strings.Contains(p, " /unsubscribe/") || p == "GET /openapi.json" || disabledRoute.MatchString(p)
 	})
 	require.ElementsMatch(t, open, documented)
 	contract := []string{

@@ -350,7 +350,7 @@ func TestAccessTableCoversEveryRoute(t *testing.T) {
 		if strings.Contains(pattern, " /unsubscribe/") {
 			continue // the token is the credential: see package unsubscribe
 		}
-		if usersRoute.MatchString(pattern) {
+		if disabledRoute.MatchString(pattern) {
 			continue // see package users/api
 		}
 		if strings.Contains(pattern, " /reports/") {

@@ -40,6 +40,7 @@ func TestContextsCarryOnlyWhatBelongsToTheRequest(t *testing.T) {
 		"internal/server/httpserver requestIDKey",   // its ID
 		"internal/server/httpserver trackedConnKey", // its connection
 		"internal/server/person defaultTenantKey",   // whose users its API key may see
+		"internal/server/portallink customerKey",    // whose link has opened the portal
 		"internal/server/signin viewerKey",          // who has signed in
 
 		// What the request collects.

@@ -21,6 +21,7 @@ begin
                unnest('{text, smallint, integer, bigint}'::text[]) other
          where p.pronamespace = '{schema}'::regnamespace and other <> a.types[i]
     loop
+        continue when to_regprocedure(format('{schema}.%I(%s)', overload.proname, overload.types)) is not null;
         execute format('create procedure {schema}.%I(%s) begin atomic end', overload.proname, overload.types);
     end loop;
 end $$`
