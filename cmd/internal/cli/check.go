@@ -107,7 +107,17 @@ func (s *session) check(ctx context.Context, args []string, limits *thresholds) 
 
 // evaluate applies the thresholds to a health report.
 func (s *session) evaluate(report *health, limits *thresholds) *verdict {
+	var reminders string
+	for _, r := range report.Reminders {
+		if _, ignored := limits.levels[r.Code]; !ignored {
+			reminders += "; " + strings.TrimSuffix(r.Text, ".")
+		}
+	}
+
 	summary := "no problems"
+	if reminders != "" {
+		summary = "nothing is urgent"
+	}
 	if failed := report.failedJobs(); failed > 0 && uint(failed) < limits.failures { // a few bad addresses must not alert anyone
 		limits.levels["jobs_failed"] = levelOK
 		summary = countNoun(failed, "failed job") + " in the last hour"
@@ -130,12 +140,7 @@ func (s *session) evaluate(report *health, limits *thresholds) *verdict {
 	if result.Text == "" {
 		result.Text = countNoun(len(report.Channels), "channel") + ", " + summary
 	}
-
-	for _, r := range report.Reminders {
-		if _, ignored := limits.levels[r.Code]; !ignored {
-			result.Text += "; " + strings.TrimSuffix(r.Text, ".")
-		}
-	}
+	result.Text += reminders
 
 	for i := range report.Channels {
 		result.performance += limits.performance(&report.Channels[i])

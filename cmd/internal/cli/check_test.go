@@ -21,7 +21,7 @@ func TestCheckPrintsOneLineForMonitoring(t *testing.T) {
 		want   string
 	}{
 		{healthy, nil, 0, "NOTIFYQ OK - 0 channels, no problems\n"},
-		{reminded, nil, 0, "NOTIFYQ OK - 0 channels, no problems; API key ann expires\n"},
+		{reminded, nil, 0, "NOTIFYQ OK - 0 channels, nothing is urgent; API key ann expires\n"},
 		{reminded, []string{"-ignore", "key_expiring"}, 0, "NOTIFYQ OK - 0 channels, no problems\n"},
 		{incomplete, nil, 3, "NOTIFYQ UNKNOWN - A; B\n"},
 		{incomplete, []string{"-provider", "critical"}, 2, "NOTIFYQ CRITICAL - A; B\n"},
