@@ -796,6 +796,7 @@ CREATE TABLE tenant_endpoints (
     headers         bytea,
     paced_by        uuid,
     paced_until     timestamptz,
+    announced_until timestamptz NOT NULL DEFAULT statement_timestamp(),
 
     CONSTRAINT tenant_endpoints_pkey PRIMARY KEY (id),
     CONSTRAINT tenant_endpoints_name UNIQUE (tenant, name),

@@ -20,8 +20,8 @@ const TopicRequestFinished = "request.finished"
 // TopicEndpointDisabled is the topic of the event for a tenant's webhook endpoint that a relay has disabled. Its key is the
 // endpoint's ID. Its body has "tenant", "endpointId", "endpointName" and "reason", which is "gone" or "failing".
 //
-// It goes only to the operator's outbox. It is written if a running relay takes the topic, or if workers record events and no
-// relay for those is running. Disabling an endpoint manually causes no event.
+// It goes only to the operator's outbox. It is written once a relay that takes the topic is running, if the endpoint is still
+// disabled and has been for less than seven days. Disabling an endpoint manually causes no event.
 const TopicEndpointDisabled = "notifyq.endpoint.disabled"
 
 // JobEvent is an outbox event that reports a job's outcome.

@@ -16,8 +16,7 @@ const (
 	maxKeyReminders = 20
 	largeHistory    = 1_000_000 // rows
 
-	disabledEndpointNotice = 7 * 24 * time.Hour
-	maxNamedEndpoints      = 3
+	maxNamedEndpoints = 3
 )
 
 func (s *snapshot) reminders() []notifyqtype.Reminder {

@@ -46,7 +46,7 @@ func (r Reader) Health(ctx context.Context, params HealthRequest) (notifyqtype.H
 		snap.upkeep, _ = r.Store.Upkeep(ctx, r.Pool, r.Tenant, keyExpiryNotice, maxKeyReminders) // reminders never change the level
 	}
 	if len(snap.unchecked) == 0 && r.Tenant == nil { // a tenant's own endpoints are among its problems
-		snap.disabledEndpoints, _ = r.Store.DisabledEndpoints(ctx, r.Pool, disabledEndpointNotice, maxNamedEndpoints)
+		snap.disabledEndpoints, _ = r.Store.DisabledEndpoints(ctx, r.Pool, maxNamedEndpoints)
 	}
 	if len(snap.retentionReminders()) > 0 {
 		snap.schemaBytes, _ = r.Store.SchemaBytes(ctx, r.Pool) // the reminder is useful without it

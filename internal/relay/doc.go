@@ -77,5 +77,5 @@
 // to invalidate.
 //
 // The application's events in the outbox are not sent to tenants, because their bodies may be internal to the operator. In the
-// other direction, the transaction that disables a tenant's endpoint writes an event to the outbox.
+// other direction, a relay that disables a tenant's endpoint writes an event to the outbox; see store.Store.AnnounceDisabled.
 package relay

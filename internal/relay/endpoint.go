@@ -34,18 +34,19 @@ type endpoint struct {
 	held  atomic.Int64        // claimed deliveries without an outcome
 	turns *semaphore.Weighted // see awaitTurn
 
-	mu          sync.Mutex
-	stored      store.Endpoint
-	confirmedAt time.Time     // when stored was last confirmed
-	enabledAt   time.Time     // when this relay saw it re-enabled; zero if never
-	active      int           // concurrent sends
-	sendTime    time.Duration // a moving average
-	progressAt  time.Time     // when a send last ended, or the first active one began
-	lastDueAt   time.Time     // when the last event released without a slot is due
-	backlogged  bool          // it had deferred events when the relay last looked
-	mayOvertake int           // how many more new events may compete with them
-	circuit     circuit
-	throttle    throttle
+	mu           sync.Mutex
+	stored       store.Endpoint
+	confirmedAt  time.Time     // when stored was last confirmed
+	enabledAt    time.Time     // when this relay saw it re-enabled; zero if never
+	active       int           // concurrent sends
+	sendTime     time.Duration // a moving average
+	endedQuickly bool          // the last result came within slowSend
+	progressAt   time.Time     // when a send last ended, or the first active one began
+	lastDueAt    time.Time     // when the last event released without a slot is due
+	backlogged   bool          // it had deferred events when the relay last looked
+	mayOvertake  int           // how many more new events may compete with them
+	circuit      circuit
+	throttle     throttle
 
 	// The results since the last report.
 	succeeded    bool
@@ -273,6 +274,7 @@ func (e *endpoint) recordResult(event *Event, result Result, now time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
+	e.endedQuickly = now.Sub(event.startedAt) <= slowSend
 	if result.Class == Accepted {
 		e.succeeded = true
 		e.failures = 0
@@ -288,10 +290,12 @@ func (e *endpoint) recordResult(event *Event, result Result, now time.Time) {
 		return
 	}
 
-	// A 429 lowers the rate instead of opening the circuit. It counts against the endpoint only if that accepts nothing.
+	// A 429 lowers the rate instead of opening the circuit. It counts against the endpoint only if that accepts nothing, which the
+	// first 429 after an idle time does not show.
 	if result.throttled() {
 		e.throttle.recordRefused(event.ID, result.RetryAfter, now)
-		if now.Sub(e.throttle.acceptedAt) > acceptsFor {
+		repeated := len(e.throttle.refused) == minEvents || event.Throttles >= freeThrottles
+		if repeated && now.Sub(e.throttle.acceptedAt) > acceptsFor {
 			e.atFault = true
 			e.countFailure(now)
 		}

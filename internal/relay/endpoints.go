@@ -27,6 +27,7 @@ type endpoints struct {
 	watched  map[string]*endpoint // those that may have no room
 
 	deferred chan struct{} // signals that this relay has deferred an event
+	passes   int           // of loop, which owns it
 
 	// For pacingLoop:
 	pacer    uuid.UUID                       // identifies this relay, whose ID need not be unique
@@ -165,7 +166,7 @@ func (p *endpoints) syncOnce(ctx context.Context) error {
 
 	steps := []func(context.Context) error{p.report, p.refresh, p.redriveEnabled}
 	if p.relay.cfg.Tenants {
-		steps = []func(context.Context) error{p.report, p.forgetIdle}
+		steps = []func(context.Context) error{p.report, p.forgetIdle, p.announceMissed}
 	}
 
 	for _, step := range steps {
@@ -195,36 +196,53 @@ func (p *endpoints) reportOne(ctx context.Context, ep *endpoint) error {
 		return nil
 	}
 
+	var stored store.Endpoint
+	err := p.relay.taskCall(ctx, func(ctx context.Context) (err error) {
+		var found bool
+		stored, found, err = p.relay.cfg.Store.ReportEndpoint(ctx, p.relay.cfg.Pool, report)
+		if found {
+			p.update(ep, stored)
+		}
+		return err
+	})
+	if err != nil {
+		ep.restoreReport(report)
+		return err
+	}
+
+	if p.relay.cfg.Tenants && !stored.DisabledAt.IsZero() {
+		return p.announce(ctx)
+	}
+	return nil
+}
+
+// announce writes the missing events about tenants' disabled endpoints.
+func (p *endpoints) announce(ctx context.Context) error {
+	cfg := &p.relay.cfg
 	return p.relay.taskCall(ctx, func(ctx context.Context) error {
-		stored, found, err := p.write(ctx, report)
+		written, err := cfg.Store.AnnounceDisabled(ctx, cfg.Pool, cfg.RelaysDisabled)
 		if err != nil {
-			ep.restoreReport(report)
 			return err
 		}
 
-		if found {
-			p.update(ep, stored)
+		if written > 0 {
+			cfg.WakeOthers(ctx)
 		}
 		return nil
 	})
 }
 
-// write stores a report. found is false if the endpoint does not exist.
-func (p *endpoints) write(ctx context.Context, report store.EndpointReport) (stored store.Endpoint, found bool, err error) {
-	cfg := &p.relay.cfg
-	if !cfg.Tenants {
-		return cfg.Store.ReportEndpoint(ctx, cfg.Pool, report)
-	}
+// announceEvery is how many passes of loop lie between two searches for missing events.
+const announceEvery = 6
 
-	stored, found, err = cfg.Store.ReportTenantEndpoint(ctx, cfg.Pool, report, cfg.RelaysDisabled)
-	if err != nil {
-		return store.Endpoint{}, false, err
+// announceMissed catches up after a crash, and after the relay that takes these events was down.
+func (p *endpoints) announceMissed(ctx context.Context) error {
+	due := p.passes%announceEvery == 0
+	p.passes++
+	if !due {
+		return nil
 	}
-
-	if !stored.DisabledAt.IsZero() {
-		cfg.WakeOthers(ctx) // for the event about it
-	}
-	return stored, found, nil
+	return p.announce(ctx)
 }
 
 // refresh reads changes by other relays and operators, in batches.

@@ -55,8 +55,12 @@ func (c *claimer) claimByEndpoint(ctx context.Context, room claimRoom) (claimRes
 		c.foundAll = false
 	}
 
-	if len(c.lanes.tested) > 0 {
-		return c.claimTests(ctx, room)
+	tests, err := c.claimTests(ctx, room)
+	if err != nil {
+		return claimResult{}, err
+	}
+	if len(tests) > 0 {
+		return claimResult{events: tests, moreDue: true}, nil // the lanes are next
 	}
 
 	plan := c.planLanes(room, time.Now())
@@ -96,13 +100,12 @@ func (c *claimer) searchEndpoints(ctx context.Context) error {
 		since = time.Time{}
 	}
 
-	found, tested, err := c.relay.cfg.Store.DueEndpoints(ctx, c.relay.cfg.Pool, since)
+	found, err := c.relay.cfg.Store.DueEndpoints(ctx, c.relay.cfg.Pool, since)
 	c.fullScan.Record(started, full, err)
 	if err != nil {
 		return err
 	}
 
-	c.lanes.tested = tested
 	c.lanes.add(found, since)
 	if !full {
 		c.scanLater(c.fullScan.Next())
@@ -134,6 +137,9 @@ func (ls *lanes) add(found []store.DueEndpoint, since time.Time) {
 			l.cursor = start
 		}
 		ls.latest = later(ls.latest, endpoint.Due)
+		if endpoint.Tested {
+			ls.tested = append(ls.tested, endpoint.ID)
+		}
 	}
 }
 
@@ -198,7 +204,7 @@ func (l *lane) plan(ep *endpoint, now time.Time) (c candidate, again time.Time) 
 		part.Held = int(ep.held.Load())
 		part.Limit, part.Probe, again = ep.claimRoom(part.Held, now)
 		part.Newest = l.mayOvertake
-		c.responsive, c.failing = ep.standing(now)
+		c.responsive, c.silent = ep.standing(now)
 	}
 
 	if part.Probe != store.NoProbe {
@@ -260,11 +266,13 @@ func (e *endpoint) isOutdated(found *store.DueEndpoint) bool {
 	return e.info.Target != found.Target || found.EnabledAt.After(e.stored.EnabledAt)
 }
 
-// standing reports whether the endpoint is known to respond quickly, and whether its last send failed.
-func (e *endpoint) standing(now time.Time) (responsive, failing bool) {
+// standing reports whether a send to the endpoint is likely to end quickly, even with an error, or to hang. Neither is known at first.
+func (e *endpoint) standing(now time.Time) (responsive, silent bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return !e.unresponsive(now) && e.sendTime <= slowSend, len(e.circuit.failedEvents) > 0
+
+	responsive = e.endedQuickly && e.stalledFor(now) <= slowSend
+	return responsive, !responsive && len(e.circuit.failedEvents) > 0
 }
 
 const (

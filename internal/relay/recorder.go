@@ -149,6 +149,7 @@ func (rec *recorder) addRow(b *store.EventBatch, o *outcome) {
 		}
 		if ep := rec.relay.inFlight.endpointOf(event); ep != nil {
 			row.Endpoint = ep.info.Name
+			row.Target = ep.info.Target
 		}
 		b.Failed = append(b.Failed, row)
 

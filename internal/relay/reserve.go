@@ -50,7 +50,7 @@ type grantKind uint8
 
 const (
 	noGrant         grantKind = iota
-	responsiveGrant           // the endpoint's last send succeeded, and it is quick
+	responsiveGrant           // the endpoint's last send ended quickly
 	otherGrant
 	grantKinds
 )
@@ -67,7 +67,7 @@ type candidate struct {
 	part       store.DeliveryLane
 	large      int // the size of its largest known body, or 0 if that is small
 	responsive bool
-	failing    bool // its last send failed
+	silent     bool // its last send failed slowly
 }
 
 // A claimPlan divides a claim among lanes.
@@ -128,12 +128,12 @@ func (p *claimPlan) grant(candidates []candidate, grants [grantKinds]budget, fre
 	}
 }
 
-// reserveOrder puts failing endpoints last, and busy ones before those. Otherwise, the newest lane is first.
+// reserveOrder puts silent endpoints last, and busy ones before those. Otherwise, the newest lane is first.
 func reserveOrder(a, b candidate) int {
 	switch {
-	case a.failing && !b.failing:
+	case a.silent && !b.silent:
 		return 1
-	case b.failing && !a.failing:
+	case b.silent && !a.silent:
 		return -1
 	}
 	return cmp.Or(cmp.Compare(a.part.Held, b.part.Held), b.lane.openedAt.Compare(a.lane.openedAt), b.lane.Due.Compare(a.lane.Due))

@@ -102,6 +102,31 @@ func TestSilentEndpointsAllGetTheirTurn(t *testing.T) {
 	require.Equal(t, 300, len(c.sentAt))
 }
 
+func TestEndpointThatFailedQuicklyDoesNotWaitForSilentOnes(t *testing.T) {
+	t.Parallel()
+	c := newCrowd()
+	for i := range 2000 {
+		c.arrive(fmt.Sprint(i), 250_000)
+	}
+	c.runFor(2 * time.Second)
+
+	ep := c.relay.endpoints.add(Endpoint{Name: "other"}, store.Endpoint{})
+	ep.recordResult(&Event{startedAt: c.now.Add(-10 * time.Millisecond)}, Result{Class: Rejected, Status: 500}, c.now)
+	c.arrive("other", 250_000)
+	c.runFor(reserveWindow)
+	require.Contains(t, c.sentAt, "other")
+}
+
+func TestTestsDoNotTakeTheReserve(t *testing.T) {
+	t.Parallel()
+	claimer := newCrowd().relay.claimer // it has no database to claim from
+	claimer.lanes.tested = []string{"silent"}
+
+	tests, err := claimer.claimTests(t.Context(), claimRoom{events: reservedSlots(2000)})
+	require.NoError(t, err)
+	require.Empty(t, tests)
+}
+
 func TestResponsiveEndpointDoesNotWaitForTheGrantOfOthers(t *testing.T) {
 	t.Parallel()
 	of := func(name string, responsive bool) candidate {

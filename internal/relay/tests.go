@@ -12,17 +12,19 @@ import (
 
 func (e *Event) isTest() bool { return e.Delivery != nil && e.Topic == notifyqtype.TopicWebhookTest }
 
-// claimTests claims the tests that the last search has found. The next search finds those that do not fit.
-func (c *claimer) claimTests(ctx context.Context, room claimRoom) (claimResult, error) {
+// claimTests claims the tests that the last search has found. They may hang too, so they get a slot of the reserve only through their
+// lanes.
+func (c *claimer) claimTests(ctx context.Context, room claimRoom) ([]*Event, error) {
+	cfg := &c.relay.cfg
 	endpoints := c.lanes.tested
 	c.lanes.tested = nil
 
-	cfg := &c.relay.cfg
-	events, err := c.claimWith(ctx, func(ctx context.Context, claimant store.Claimant) ([]store.ClaimedEvent, error) {
-		return cfg.Store.ClaimTests(ctx, cfg.Pool, claimant, endpoints, room.events)
-	})
-	if err != nil {
-		return claimResult{}, err
+	limit := room.events - reservedSlots(cfg.Concurrency)
+	if len(endpoints) == 0 || limit <= 0 {
+		return nil, nil
 	}
-	return claimResult{events: events, moreDue: true}, nil // the lanes are next
+
+	return c.claimWith(ctx, func(ctx context.Context, claimant store.Claimant) ([]store.ClaimedEvent, error) {
+		return cfg.Store.ClaimTests(ctx, cfg.Pool, claimant, endpoints, limit)
+	})
 }

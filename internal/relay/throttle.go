@@ -32,7 +32,8 @@ const (
 	minThrottleDelay = time.Second
 	maxThrottleDelay = time.Minute
 
-	paceAhead = 250 * time.Millisecond
+	// paceAhead must outlast a slow claim. Otherwise, the starts have gaps, which look like a lower limit.
+	paceAhead = 500 * time.Millisecond
 	// minBlackout is longer than the refusals at the end of a one-second window.
 	minBlackout = 2 * time.Second
 	// A 429 is no failure of an endpoint that has accepted an event within acceptsFor.

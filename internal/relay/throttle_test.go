@@ -57,6 +57,8 @@ type fleet struct {
 	random     *rand.Rand
 	relays     []*fleetRelay
 
+	claimTime time.Duration // a claim takes between one and two times as long
+
 	backlog     []*Event // the due events
 	leaseHolder *fleetRelay
 	leaseEnd    time.Time
@@ -75,6 +77,7 @@ type fleetRelay struct {
 
 func newFleet(style claimStyle, relays int, accepts limiter, retryAfter time.Duration) *fleet {
 	f := &fleet{style: style, accepts: accepts, retryAfter: retryAfter, random: rand.New(rand.NewPCG(1, 2))}
+	f.claimTime = 5 * time.Millisecond
 	f.began = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	f.now = f.began
 
@@ -145,7 +148,7 @@ func (f *fleet) claim(r *fleetRelay) {
 
 	claimed := slices.Clone(f.backlog[:n])
 	f.backlog = f.backlog[n:]
-	f.after(5*time.Millisecond, func() {
+	f.after(f.claimTime, func() {
 		r.claiming = false
 		r.held += n
 		r.waiting = append(r.waiting, claimed...)
@@ -269,6 +272,30 @@ func TestBacklogIsSentAtTheReceiversRate(t *testing.T) {
 	}
 }
 
+func TestSlowClaimsDoNotLowerTheRate(t *testing.T) {
+	t.Parallel()
+	f := newFleet(byLane, 1, tokenBucket(20, 1), 0)
+	f.claimTime = 200 * time.Millisecond
+	f.add(600)
+	f.runFor(50 * time.Second)
+
+	require.Equal(t, 600, f.published)
+}
+
+// The endpoint may have failed last week, and have had no event since then.
+func TestOne429DoesNotDisableAnIdleEndpoint(t *testing.T) {
+	t.Parallel()
+	for throttles, want := range map[int16]time.Duration{0: 0, freeThrottles: time.Hour} {
+		ep := endpoint{info: Endpoint{DisableAfter: time.Hour}}
+		var event Event
+		event.Throttles = throttles
+		ep.recordResult(&event, Result{Class: Rejected, Status: 429}, time.Now())
+
+		report, _ := ep.takeReport(time.Now())
+		require.Equal(t, want, report.DisableAfter)
+	}
+}
+
 func TestBacklogIsSentAtALimitPerMinute(t *testing.T) {
 	t.Parallel()
 	f := newFleet(byLane, 2, fixedWindow(100, time.Minute), 0)
@@ -315,7 +342,7 @@ func TestReceiverThatAlwaysAnswers429IsSparedAndAtFault(t *testing.T) {
 
 		report, changed := f.relays[0].ep.takeReport(f.now)
 		require.True(t, changed)
-		require.EqualValues(t, f.requests, report.Failures)
+		require.EqualValues(t, f.requests-(minEvents-1), report.Failures)
 		require.Equal(t, time.Hour, report.DisableAfter)
 	}
 }

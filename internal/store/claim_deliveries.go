@@ -39,14 +39,18 @@ with recursive newest as materialized (
      where e.published_at is null and e.parked_at is null and e.next_attempt_at >= $1 and e.next_attempt_at <= statement_timestamp()
      order by e.next_attempt_at desc, e.id desc limit $2
 ), ` + firstDeliveriesSQL + `, found as materialized (
-    select d.endpoint_id, max(d.due) as due, coalesce(max(d.size), 0) as size
-      from (select endpoint_id, due, size from newest
+    select d.endpoint_id, max(d.due) as due, coalesce(max(d.size), 0) as size, bool_or(d.is_test) as tested
+      from (select endpoint_id, due, size, false as is_test from newest
             union all
-            select endpoint_id, due, size from firsts
+            (select e.endpoint_id, e.next_attempt_at, 0, true from @webhook_deliveries e where ` + dueTestSQL + `
+              order by e.endpoint_id limit $2)
+            union all
+            select endpoint_id, due, size, false from firsts
              where $1 = '-infinity'::timestamptz and (select count(*) from newest) = $2 and due <= statement_timestamp()) d
      group by d.endpoint_id
 )
-select f.endpoint_id, f.due, statement_timestamp(), coalesce(w.target, ''), w.enabled_at, w.target is null or w.disabled_at is not null, f.size
+select f.endpoint_id, f.due, statement_timestamp(), coalesce(w.target, ''), w.enabled_at, w.target is null or w.disabled_at is not null,
+       f.size, f.tested
   from found f
   left join lateral (select w.target, w.enabled_at, w.disabled_at from @tenant_endpoints w where w.id = f.endpoint_id offset 0) w on true`)
 
@@ -59,21 +63,22 @@ type DueEndpoint struct {
 	EnabledAt time.Time
 	Parks     bool // it is disabled or deleted
 	Size      int  // of the largest body that the search has seen
+	Tested    bool // it has a due test
 }
 
 // DueEndpoints finds all endpoints that have due deliveries if since is zero. Otherwise, it finds those of the 1,000 deliveries
-// that fell due last, and not before since. tested is for ClaimTests.
-func (s *Store) DueEndpoints(ctx context.Context, pool *pgxpool.Pool, since time.Time) (found []DueEndpoint, tested []string, err error) {
-	err = workerRead(ctx, pool, func(b *pgx.Batch) {
+// that fell due last, and not before since. It always finds those with due tests.
+func (s *Store) DueEndpoints(ctx context.Context, pool *pgxpool.Pool, since time.Time) ([]DueEndpoint, error) {
+	var found []DueEndpoint
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(dueEndpointsSQL), cursorTime(Cursor{At: since}), searchedDeliveries).Query(collectInto(&found, scanDueEndpoint))
-		s.queueTestedEndpoints(b, &tested)
 	})
-	return found, tested, err
+	return found, err
 }
 
 func scanDueEndpoint(row pgx.CollectableRow) (DueEndpoint, error) {
 	var e DueEndpoint
-	err := row.Scan(&e.ID, timeScanner{&e.Due}, &e.FoundAt, &e.Target, timeScanner{&e.EnabledAt}, &e.Parks, &e.Size)
+	err := row.Scan(&e.ID, timeScanner{&e.Due}, &e.FoundAt, &e.Target, timeScanner{&e.EnabledAt}, &e.Parks, &e.Size, &e.Tested)
 	return e, err
 }
 

@@ -320,11 +320,14 @@ func (s *Store) Delivery(ctx context.Context, q Querier, to *TenantEndpoint, eve
 var replayDeliveriesSQL = register(`
 with mine as materialized (
     select e.id from @webhook_deliveries e where e.id = any($1::uuid[]) and e.claim_token is null order by e.id for update
-)
+)` + replayMineSQL)
+
+// replayMineSQL restarts the deliveries in a CTE named mine.
+const replayMineSQL = `
 update @webhook_deliveries e
    set published_at = null, parked_at = null, parked_reason = null, endpoint = null, deferred_for = null, failure_count = 0,
        throttle_count = null, next_attempt_at = statement_timestamp()
-  from mine where e.id = any(array[mine.id])`)
+  from mine where e.id = any(array[mine.id])`
 
 // ReplayDeliveries makes deliveries due with a new retry budget, unless they are in flight, and returns their number.
 func (s *Store) ReplayDeliveries(ctx context.Context, q Querier, deliveries []notifyqtype.WebhookDelivery) (int, error) {

@@ -1,11 +1,13 @@
 package store
 
-// A relay that disables a tenant's endpoint tells the application with an event, and the operator through the health report.
+// The application learns from an event that a relay has disabled a tenant's endpoint. The operator learns it from the health report.
+//
+// An event that no relay takes would wait forever, and Health would report it. So the endpoint's row remembers that its event is
+// missing, until a relay for it runs.
 
 import (
 	"context"
 	"encoding/json"
-	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -16,43 +18,84 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// Of two relays that report at once, the second waits for this lock, and then finds the endpoint disabled.
-var lockEnabledEndpointSQL = register(selectTenantEndpointsSQL + ` where w.id = $1 and w.disabled_at is null for update`)
+// DisabledNotice is how long the event and the reminder about a disabled endpoint are of use.
+const DisabledNotice = 7 * 24 * time.Hour
 
-// ReportTenantEndpoint is ReportEndpoint after UseDeliveries. If the report disables the endpoint, the same transaction writes an
-// event to the operator's outbox, unless no relay would publish it. relayed means that the caller's own process would.
-func (s *Store) ReportTenantEndpoint(
-	ctx context.Context, pool *pgxpool.Pool, report EndpointReport, relayed bool,
-) (endpoint Endpoint, found bool, err error) {
-	if !report.Gone && report.DisableAfter == 0 {
-		return s.ReportEndpoint(ctx, pool, report)
-	}
+// The condition on the reason is the predicate of tenant_endpoints_given_up. $1 is DisabledNotice.
+const recentlyDisabledSQL = `w.reason <> 'manual' and w.disabled_at > statement_timestamp() - $1::bigint * interval '1 microsecond'`
 
-	var after []Endpoint
-	err = InTx(ctx, pool, func(tx Querier) error {
-		enabled, err := collect(ctx, tx, s.sql(lockEnabledEndpointSQL), []any{report.Name}, scanTenantEndpoint)
-		if err != nil {
-			return err
-		}
+const announceBatch = 1000
 
-		after, err = collect(ctx, tx, s.sql(reportEndpointSQL), report.args(), scanEndpoint)
-		if err != nil {
-			return err
-		}
-		if len(enabled) == 0 || len(after) == 0 || after[0].DisabledAt.IsZero() {
-			return nil
-		}
+var unannouncedSQL = register(`
+select w.id from @tenant_endpoints w
+ where ` + recentlyDisabledSQL + ` and w.disabled_at > w.announced_until
+ order by w.disabled_at limit $2`)
 
-		return s.announceDisabled(ctx, tx, &enabled[0], after[0], relayed)
+// Of two relays, the second waits for the lock, and then finds nothing to do. The order is that of a relay's other locks.
+var markAnnouncedSQL = register(`
+with mine as materialized (
+    select w.id from @tenant_endpoints w
+     where w.id = any($1::text[]) and w.reason || '' <> 'manual' and w.disabled_at > w.announced_until
+     order by w.id for update
+)
+update @tenant_endpoints w set announced_until = w.disabled_at
+  from mine where w.id = any(array[mine.id])
+returning w.id, w.tenant, w.name, w.reason, w.disabled_at`)
+
+// AnnounceDisabled writes up to 1,000 missing events about disabled endpoints to the operator's outbox, if a relay takes them. It
+// returns their number. relayed means that the caller's own process has such a relay.
+func (s *Store) AnnounceDisabled(ctx context.Context, pool *pgxpool.Pool, relayed bool) (int, error) {
+	var ids []string
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(unannouncedSQL), micros(DisabledNotice), announceBatch).Query(collectInto(&ids, pgx.RowTo[string]))
 	})
 	if err != nil {
-		return Endpoint{}, false, err
+		return 0, err
 	}
-	if len(after) == 0 {
-		return Endpoint{}, false, nil
+	if len(ids) == 0 {
+		return 0, nil
 	}
 
-	return after[0], true, nil
+	if !relayed {
+		processes, err := s.RecentProcesses(ctx, pool)
+		if err != nil {
+			return 0, err
+		}
+		if !anyRelayTakes(processes, topics.EndpointDisabled) {
+			return 0, nil
+		}
+	}
+
+	var events []DetailedEvent
+	err = InTx(ctx, pool, func(tx Querier) (err error) {
+		events, err = collect(ctx, tx, s.sql(markAnnouncedSQL), []any{ids}, scanDisabledEvent)
+		if err != nil {
+			return err
+		}
+
+		_, err = tx.Exec(ctx, s.sql(publishDetailedSQL), hashedEventArgs(events)...)
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	return len(events), nil
+}
+
+func anyRelayTakes(processes []RecentProcess, topic topics.Topic) bool {
+	for _, p := range processes {
+		for _, setting := range p.Settings {
+			if setting.Relay == nil {
+				continue
+			}
+
+			filter, _ := topics.Parse(setting.Relay.Topics) // a later release's syntax counts as all topics
+			if filter.Takes(topic) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // disabledEventBody omits the tenant and the reason, which the relay appends. It has no URL, because that can contain a secret.
@@ -64,67 +107,22 @@ type disabledEventBody struct {
 	Timestamp    string    `json:"timestamp"`
 }
 
-func (s *Store) announceDisabled(ctx context.Context, tx Querier, endpoint *TenantEndpoint, state Endpoint, relayed bool) error {
-	if !relayed {
-		wanted, err := s.outboxPublishes(ctx, tx, topics.EndpointDisabled)
-		if err != nil {
-			return err
-		}
-		if !wanted {
-			return nil
-		}
+func scanDisabledEvent(row pgx.CollectableRow) (DetailedEvent, error) {
+	event := DetailedEvent{ID: uuid.Must(uuid.NewV7()), Topic: notifyqtype.TopicEndpointDisabled}
+	var name string
+	var disabledAt time.Time
+	if err := row.Scan(&event.Key, &event.Tenant, &name, &event.Reason, timeScanner{&disabledAt}); err != nil {
+		return DetailedEvent{}, err
 	}
 
-	event := DetailedEvent{
-		EventDetails: EventDetails{Tenant: endpoint.Tenant, Reason: state.Reason},
-		ID:           uuid.Must(uuid.NewV7()),
-		Topic:        notifyqtype.TopicEndpointDisabled,
-		Key:          endpoint.ID,
-	}
 	event.Body, _ = json.Marshal(disabledEventBody{ // these types always encode
 		EventID:      event.ID,
 		Type:         event.Topic,
-		EndpointID:   endpoint.ID,
-		EndpointName: endpoint.Name,
-		Timestamp:    eventTimestamp(state.DisabledAt),
+		EndpointID:   event.Key,
+		EndpointName: name,
+		Timestamp:    eventTimestamp(disabledAt),
 	})
-
-	_, err := tx.Exec(ctx, s.sql(publishDetailedSQL), hashedEventArgs([]DetailedEvent{event})...)
-	return err
-}
-
-var eventsRecordedSQL = register(`select ` + recordsEventsSQL)
-
-// outboxPublishes reports whether a relay of any process can be expected to take topic. An event that none takes would wait
-// forever, and Health would report it.
-func (s *Store) outboxPublishes(ctx context.Context, q Querier, topic topics.Topic) (bool, error) {
-	processes, err := collect(ctx, q, s.sql(recentProcessesSQL), nil, scanRecentProcess)
-	if err != nil {
-		return false, err
-	}
-
-	takesOutcomes := false
-	for _, p := range processes {
-		for _, setting := range p.Settings {
-			if setting.Relay == nil {
-				continue
-			}
-
-			filter, _ := topics.Parse(setting.Relay.Topics) // a later release's syntax counts as all topics
-			if filter.Takes(topic) {
-				return true, nil
-			}
-			takesOutcomes = takesOutcomes || slices.ContainsFunc(topics.Outcomes(), filter.Takes)
-		}
-	}
-	if takesOutcomes {
-		return false, nil
-	}
-
-	// If workers write events that no running relay takes, the relay for notifyq's events is only down.
-	var recorded bool
-	err = q.QueryRow(ctx, s.sql(eventsRecordedSQL)).Scan(&recorded)
-	return recorded, err
+	return event, nil
 }
 
 // DisabledEndpoints describes the tenants' endpoints that relays have disabled recently, and that are still disabled.
@@ -133,17 +131,16 @@ type DisabledEndpoints struct {
 	Latest []notifyqtype.WebhookEndpoint // with only Tenant and Name
 }
 
-// The condition on the reason is the predicate of tenant_endpoints_given_up.
 var disabledEndpointsSQL = register(`
 select w.tenant, w.name, count(*) over () from @tenant_endpoints w
- where w.reason <> 'manual' and w.disabled_at > statement_timestamp() - $1::bigint * interval '1 microsecond'
+ where ` + recentlyDisabledSQL + `
  order by w.disabled_at desc limit $2`)
 
-// DisabledEndpoints counts the endpoints that were disabled within the given time, and names up to limit of them.
-func (s *Store) DisabledEndpoints(ctx context.Context, pool *pgxpool.Pool, within time.Duration, limit int) (DisabledEndpoints, error) {
+// DisabledEndpoints counts the endpoints that were disabled within DisabledNotice, and names up to limit of them.
+func (s *Store) DisabledEndpoints(ctx context.Context, pool *pgxpool.Pool, limit int) (DisabledEndpoints, error) {
 	var disabled DisabledEndpoints
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		queueForEachRow(b, s.sql(disabledEndpointsSQL), []any{micros(within), limit}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(disabledEndpointsSQL), []any{micros(DisabledNotice), limit}, func(row pgx.CollectableRow) error {
 			var endpoint notifyqtype.WebhookEndpoint
 			if err := row.Scan(&endpoint.Tenant, &endpoint.Name, &disabled.Count); err != nil {
 				return err

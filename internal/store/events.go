@@ -330,8 +330,9 @@ type EventFailed struct {
 	Error     string
 	Parked    string
 	Endpoint  string
-	Uncounted bool // it uses no attempt
-	Throttled bool // it counts among the event's Throttles instead
+	Target    string // of the endpoint, as of the claim
+	Uncounted bool   // it uses no attempt
+	Throttled bool   // it counts among the event's Throttles instead
 
 	Attempt *notifyqtype.WebhookAttempt // only for a delivery that was sent
 }
@@ -432,6 +433,7 @@ func (s *Store) RecordEvents(ctx context.Context, pool *pgxpool.Pool, batch *Eve
 		}
 		if len(batch.Failed) > 0 {
 			b.Queue(s.sql(eventFailedSQL), s.failedArgs(batch.Failed)...).Query(collectIDs(&done))
+			s.queueRestartCorrected(b, batch.Failed)
 		}
 	})
 	if err != nil {

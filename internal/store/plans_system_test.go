@@ -90,14 +90,13 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 	_, forms := p.store.formsQuery(nil, []string{"a"}, []string{" "}, true, 0)
 	plans := map[string]planned{
 		"claim":              {sql: p.store.sql(claimDeliveriesSQL), args: claim, reads: []string{ofEndpoint, key}, sorts: 1},
-		"search":             {sql: p.store.sql(dueEndpointsSQL), args: []any{start, planBatch}, reads: []string{due, ofEndpoint, byID}},
+		"search":             {sql: p.store.sql(dueEndpointsSQL), args: []any{start, planBatch}, reads: []string{due, ofEndpoint, tests, byID}},
 		"endpoints":          {sql: p.store.sql(tenantEndpointsByIDSQL), args: []any{[]string{endpoint}}, reads: []string{byID}},
 		"fan out":            {sql: p.store.sql(fanOutRecordedSQL), args: []any{ids}, reads: []string{"notification_outcomes_pkey", "notifications_pkey", byName}},
 		"log":                {sql: p.store.sql(deliveryLogSQL), args: []any{endpoint, []int32{0, 2}, start, time.Now(), id, 50, nil}, reads: []string{log}, sorts: 1},
 		"delivery":           {sql: p.store.sql(deliverySQL), args: []any{id, endpoint}, reads: []string{key}},
 		"delivered":          {sql: p.store.sql(deliveredSQL), args: deliveredColumns.args([]Delivered{{ID: anID}}), reads: []string{key}},
 		"count tests":        {sql: p.store.sql(pendingTestsSQL), args: []any{endpoint}, reads: []string{tests}},
-		"search tests":       {sql: p.store.sql(testedEndpointsSQL), args: []any{planBatch}, reads: []string{tests}},
 		"claim tests":        {sql: p.store.sql(claimTestsSQL), args: []any{[]string{endpoint}, id, "w", 1, planBatch}, reads: []string{tests, key}},
 		"pending topic":      {sql: p.store.sql(hasPendingDeliverySQL), args: []any{endpoint, []string{"a"}}, reads: []string{log}, most: 1000},
 		"lag":                {sql: p.store.sql(deliveryLagSQL), reads: []string{due, ofEndpoint, byID}},
@@ -110,7 +109,9 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 		"delete orphans":     {sql: p.store.sql(deleteOrphanedDeliveriesSQL), args: []any{ids, id}, reads: []string{key, byID}},
 		"prune":              {sql: p.store.sql(pruneDeliveriesSQL), args: []any{start, 1, planBatch}, reads: []string{"webhook_deliveries_ended", key}},
 		"pacing leases":      {sql: p.store.sql(takePacingLeasesSQL), args: []any{id, []string{endpoint}, []string{""}, []int64{1}}, reads: []string{byID}},
-		"lock enabled":       {sql: p.store.sql(lockEnabledEndpointSQL), args: []any{endpoint}, reads: []string{byID}},
+		"restart corrected":  {sql: p.store.sql(restartCorrectedSQL), args: []any{uuids([]uuid.UUID{anID}), []string{endpoint}, []string{""}}, reads: []string{byID, key}},
+		"unannounced":        {sql: p.store.sql(unannouncedSQL), args: []any{1, planBatch}, reads: []string{"tenant_endpoints_given_up"}},
+		"mark announced":     {sql: p.store.sql(markAnnouncedSQL), args: []any{[]string{endpoint}}, reads: []string{byID}},
 		"disabled endpoints": {sql: p.store.sql(disabledEndpointsSQL), args: []any{1, 3}, reads: []string{"tenant_endpoints_given_up"}},
 		"failing endpoints": {
 			sql: p.store.sql(failingTenantEndpointsSQL), args: []any{3, 5}, free: true,

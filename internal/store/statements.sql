@@ -3219,14 +3219,18 @@ with recursive newest as materialized (
           where e.endpoint_id > f.endpoint_id and coalesce(e.published_at, e.parked_at) is null
           order by e.endpoint_id, e.next_attempt_at limit 1) e
 ), found as materialized (
-    select d.endpoint_id, max(d.due) as due, coalesce(max(d.size), 0) as size
-      from (select endpoint_id, due, size from newest
+    select d.endpoint_id, max(d.due) as due, coalesce(max(d.size), 0) as size, bool_or(d.is_test) as tested
+      from (select endpoint_id, due, size, false as is_test from newest
             union all
-            select endpoint_id, due, size from firsts
+            (select e.endpoint_id, e.next_attempt_at, 0, true from "notifyq".webhook_deliveries e where e.topic = 'webhook.test' and num_nonnulls(e.published_at, e.parked_at) = 0 and e.next_attempt_at <= statement_timestamp()
+              order by e.endpoint_id limit $2)
+            union all
+            select endpoint_id, due, size, false from firsts
              where $1 = '-infinity'::timestamptz and (select count(*) from newest) = $2 and due <= statement_timestamp()) d
      group by d.endpoint_id
 )
-select f.endpoint_id, f.due, statement_timestamp(), coalesce(w.target, ''), w.enabled_at, w.target is null or w.disabled_at is not null, f.size
+select f.endpoint_id, f.due, statement_timestamp(), coalesce(w.target, ''), w.enabled_at, w.target is null or w.disabled_at is not null,
+       f.size, f.tested
   from found f
   left join lateral (select w.target, w.enabled_at, w.disabled_at from "notifyq".tenant_endpoints w where w.id = f.endpoint_id offset 0) w on true;
 
@@ -3997,9 +4001,6 @@ select exists (select from "notifyq".outbox_signals),
  where e.published_at is null and e.parked_at is null
    and (e.claim_token is not null or e.next_attempt_at <= statement_timestamp() + $1::bigint * interval '1 microsecond'
         and not ($2::boolean and exists (select from "notifyq".outbox_events t where t.throttle_count > 0 and num_nonnulls(t.published_at, t.parked_at) = 0)));
-
--- name: store.eventsRecordedSQL
-select exists (select from "notifyq".worker_options w where w.name = 'record_events');
 
 -- name: store.everyContactSQL
 select k.tenant, k.ref::text, k.channel, k.canonical, k.device from "notifyq".user_contacts k where k.removed_at is null;
@@ -6593,12 +6594,6 @@ select n.id, n.payload, n.recipient, coalesce(n.group_name, ''), coalesce(n.time
 -- name: store.lockDigestsSQL
 select count(pg_advisory_xact_lock(k)) from (select hashtextextended(name, 0) as k from unnest($1::text[]) name order by 1) l;
 
--- name: store.lockEnabledEndpointSQL
-select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
-       w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
-       w.body_format, w.header_names, w.headers
-  from "notifyq".tenant_endpoints w where w.id = $1 and w.disabled_at is null for update;
-
 -- name: store.lockEndpointCreationSQL
 select pg_advisory_xact_lock(hashtextextended('"notifyq". endpoints ' || $1::text, 0));
 
@@ -6732,6 +6727,16 @@ select e.id, e.event_id, e.job_id, e.topic, num_nonnulls(e.published_at, e.parke
   from "notifyq".webhook_deliveries e
  where e.id = any(array[encode(substr(uuid_send($6::uuid), 1, 6) || substr(sha256(uuid_send($6::uuid) || uuid_send($1::text::uuid)), 1, 10), 'hex')::uuid, encode(substr(uuid_send($6::uuid), 1, 6) || substr(sha256(uuid_send($6::uuid) || uuid_send($1::text::uuid) || decode('01', 'hex')), 1, 10), 'hex')::uuid]) and num_nonnulls(e.published_at, e.parked_at, e.parked_at) + 0 = any($2::int[]) and e.created_at >= $3 and (e.created_at, e.event_id) < ($4::timestamptz, $5::uuid)
    and e.topic <> all(coalesce($7::text[], array[]::text[]));
+
+-- name: store.markAnnouncedSQL
+with mine as materialized (
+    select w.id from "notifyq".tenant_endpoints w
+     where w.id = any($1::text[]) and w.reason || '' <> 'manual' and w.disabled_at > w.announced_until
+     order by w.id for update
+)
+update "notifyq".tenant_endpoints w set announced_until = w.disabled_at
+  from mine where w.id = any(array[mine.id])
+returning w.id, w.tenant, w.name, w.reason, w.disabled_at;
 
 -- name: store.markExpiredSQL
 with wanted as materialized (
@@ -9981,6 +9986,19 @@ update "notifyq".redrives r
                                                      where m.last_redriven_at >= r.started_at and m.tenant = coalesce(r.tenant, m.tenant)))
  where r.ended_at is null and r.per_second > 0 and starts_with(coalesce(r.channel, $1) || '.', $1 || '.');
 
+-- name: store.restartCorrectedSQL
+with mine as materialized (
+    select e.id from unnest($1::uuid[], $2::text[], $3::text[]) as f(id, endpoint, target)
+     cross join lateral (select from "notifyq".tenant_endpoints w where w.id = f.endpoint and w.target <> f.target offset 0) w
+     cross join lateral (
+         select e.id from "notifyq".webhook_deliveries e
+          where e.id = f.id and num_nonnulls(e.claim_token, e.published_at) = 0 for update skip locked) e
+)
+update "notifyq".webhook_deliveries e
+   set published_at = null, parked_at = null, parked_reason = null, endpoint = null, deferred_for = null, failure_count = 0,
+       throttle_count = null, next_attempt_at = statement_timestamp()
+  from mine where e.id = any(array[mine.id]);
+
 -- name: store.restoreEventsSQL
 insert into "notifyq".outbox_events (id, topic, key, body, channel)
 select id::uuid, topic, id, convert_to(body, 'UTF8'), ''::text
@@ -11566,9 +11584,6 @@ select tenant from walk where n > 0 and starts_with(tenant, $1);
 insert into "notifyq".webhook_deliveries (id, event_id, endpoint_id, created_at, next_attempt_at, topic, key, body)
 values (encode(substr(uuid_send($1::uuid), 1, 6) || substr(sha256(uuid_send($1::uuid) || uuid_send($2::text::uuid)), 1, 10), 'hex')::uuid, $1::uuid, $2::text, $3, $3, $4, '', $5);
 
--- name: store.testedEndpointsSQL
-select e.endpoint_id from "notifyq".webhook_deliveries e where e.topic = 'webhook.test' and num_nonnulls(e.published_at, e.parked_at) = 0 and e.next_attempt_at <= statement_timestamp() order by e.endpoint_id limit $1;
-
 -- name: store.topSpenderSQL
 select t.tenant, coalesce((
            select n.category
@@ -11595,6 +11610,11 @@ select q.tenant, coalesce(n.category, ''), c.channel, p.priority, count(*)
  cross join lateral (select n.category from "notifyq".notifications n where n.id = q.id offset 0) n
  where not exists (select from "notifyq".tenant_limits l where l.tenant = q.tenant and l.paused_at is not null offset 0)
  group by 1, 2, 3, 4 order by 5 desc, 4, 1, 2, 3 limit 1;
+
+-- name: store.unannouncedSQL
+select w.id from "notifyq".tenant_endpoints w
+ where w.reason <> 'manual' and w.disabled_at > statement_timestamp() - $1::bigint * interval '1 microsecond' and w.disabled_at > w.announced_until
+ order by w.disabled_at limit $2;
 
 -- name: store.unblockedSQL
 with job as materialized (

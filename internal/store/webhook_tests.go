@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/google/uuid"
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -38,13 +37,6 @@ var pendingTestsSQL = register(`select count(*) from @webhook_deliveries e where
 func (s *Store) PendingTests(ctx context.Context, q Querier, endpoint string) (n int, err error) {
 	err = q.QueryRow(ctx, s.sql(pendingTestsSQL), endpoint).Scan(&n)
 	return n, err
-}
-
-var testedEndpointsSQL = register(`select e.endpoint_id from @webhook_deliveries e where ` + dueTestSQL + ` order by e.endpoint_id limit $1`)
-
-// queueTestedEndpoints finds the endpoints that have due tests. An endpoint appears once for each.
-func (s *Store) queueTestedEndpoints(b *pgx.Batch, endpoints *[]string) {
-	b.Queue(s.sql(testedEndpointsSQL), searchedDeliveries).Query(collectInto(endpoints, pgx.RowTo[string]))
 }
 
 var claimTestsSQL = register(`

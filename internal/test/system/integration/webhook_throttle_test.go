@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/publishers/webhook"
@@ -89,7 +91,7 @@ func TestEndpointThatAnswersOnly429IsDisabled(t *testing.T) {
 	h.burst("acme", 50, `{"a":1}`)
 
 	w := h.worker()
-	h.awaitRequests("crm", 1)
+	h.awaitRequests("crm", 3)
 	require.NoError(t, w.stop()) // it reports when it stops
 	require.Equal(t, 1, h.count("@tenant_endpoints where reason = 'failing'"))
 
@@ -150,7 +152,10 @@ func TestSystemManySilentEndpointsWithLargeBodiesDoNotBlockAnotherTenant(t *test
 	require.ErrorIs(t, w.drain(), notifyq.ErrDrainTimeout)
 }
 
-const disabledEvents = "@outbox_events where topic = 'notifyq.endpoint.disabled'"
+const (
+	disabledEvents = "@outbox_events where topic = 'notifyq.endpoint.disabled'"
+	disableAsGone  = `update @tenant_endpoints set disabled_at = now(), reason = 'gone'`
+)
 
 func TestApplicationLearnsOfADisabledEndpoint(t *testing.T) {
 	t.Parallel()
@@ -195,13 +200,11 @@ func TestApplicationLearnsOfADisabledEndpoint(t *testing.T) {
 	require.Equal(t, "acme", event.Tenant)
 }
 
-func TestOneEventIsWrittenWhenRelaysDisableAnEndpointAtOnce(t *testing.T) {
+func TestOneEventIsWrittenWhenRelaysAnnounceAnEndpointAtOnce(t *testing.T) {
 	t.Parallel()
 	h := newHookFixture(t)
 	h.create("acme", "crm")
-	deliveries := store.New(h.Schema, store.Guards{})
-	deliveries.UseDeliveries()
-	report := store.EndpointReport{EndpointKey: h.endpointKey(), Failures: 1, Gone: true}
+	h.exec(disableAsGone)
 
 	blocker, err := h.Pool.Begin(t.Context())
 	require.NoError(t, err)
@@ -211,7 +214,7 @@ func TestOneEventIsWrittenWhenRelaysDisableAnEndpointAtOnce(t *testing.T) {
 	errs := make(chan error, 2)
 	for range 2 {
 		go func() {
-			_, _, err := deliveries.ReportTenantEndpoint(t.Context(), h.Pool, report, true)
+			_, err := store.New(h.Schema, store.Guards{}).AnnounceDisabled(t.Context(), h.Pool, true)
 			errs <- err
 		}()
 	}
@@ -225,33 +228,81 @@ func TestOneEventIsWrittenWhenRelaysDisableAnEndpointAtOnce(t *testing.T) {
 	require.Equal(t, 1, h.count(disabledEvents+" and tenant = 'acme'"), "a purge deletes a tenant's events")
 }
 
-func TestDisabledEndpointCausesNoEventThatWouldWaitForever(t *testing.T) {
+func TestEventOfADisabledEndpointIsWrittenOnceARelayTakesIt(t *testing.T) {
 	t.Parallel()
 	h := newHookFixture(t)
 	h.create("acme", "crm")
-	deliveries := store.New(h.Schema, store.Guards{})
-	deliveries.UseDeliveries()
-	eventsOfAReport := func() int {
-		h.exec(`delete from @outbox_events`)
-		h.exec(`update @tenant_endpoints set disabled_at = null, reason = null`)
-		_, _, err := deliveries.ReportTenantEndpoint(t.Context(), h.Pool, store.EndpointReport{EndpointKey: h.endpointKey(), Gone: true}, false)
+	announce := func() int {
+		written, err := store.New(h.Schema, store.Guards{}).AnnounceDisabled(t.Context(), h.Pool, false)
 		require.NoError(t, err)
-		return h.count(disabledEvents)
+		return written
 	}
 	runRelay := func(topics string) {
 		h.exec(`insert into @processes (id, role, name, settings, seen_at)
 			values (gen_random_uuid(), 'relay', 'r', $1::text::jsonb, now() + interval '1 hour')`, `[{"relay":{"topics":"`+topics+`"}}]`)
 	}
 
-	require.Zero(t, eventsOfAReport(), "the outbox is not in use")
+	h.exec(disableAsGone)
+	require.Zero(t, announce(), "the event would wait forever")
 	runRelay("@application")
-	require.Zero(t, eventsOfAReport(), "its relay takes other events")
-	require.NoError(t, deliveries.SetRecordEvents(t.Context(), h.Pool, true))
-	require.Equal(t, 1, eventsOfAReport(), "the relay for notifyq's events is down")
-	runRelay("notification.*")
-	require.Zero(t, eventsOfAReport(), "that relay takes only some of them")
+	require.Zero(t, announce(), "that relay takes other events")
 	runRelay("notifyq.endpoint.*")
-	require.Equal(t, 1, eventsOfAReport())
+	require.Equal(t, 1, announce())
+	require.Zero(t, announce(), "it has its event")
+
+	h.exec(disableAsGone)
+	require.Equal(t, 1, announce(), "it was disabled again")
+	h.exec(`update @tenant_endpoints set disabled_at = now(), reason = 'manual'`)
+	require.Zero(t, announce())
+	require.Equal(t, 2, h.count(disabledEvents))
+}
+
+func TestApplicationLearnsOfAnEndpointThatWasDisabledWhileItsRelayWasDown(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.offer(invoicePaid)
+	h.status.Store(http.StatusGone)
+	h.create("acme", "crm", invoicePaid)
+	h.burst("acme", 1, `{"a":1}`)
+
+	testmode.Set(&h.cfg.Relay, testmode.Options{EndpointSync: poll})
+	h.worker()
+	h.awaitLog(notifyq.WebhookParked, 1)
+	require.Zero(t, h.count("@outbox_events"))
+
+	publisher := &notifyqtest.Publisher{}
+	h.worker(func(c *notifyq.WorkerConfig) {
+		c.TenantWebhooks = nil
+		c.Publisher = publisher
+	})
+	require.Eventually(t, func() bool { return len(publisher.Of(notifyq.TopicEndpointDisabled)) == 1 }, patience, poll)
+}
+
+func TestDeliveryInFlightDuringACorrectionIsSentToTheNewURL(t *testing.T) {
+	t.Parallel()
+	h := newBacklogFixture(t)
+	h.cfg.Relay.MaxAttempts = 1
+	arrived, answer := make(chan struct{}), make(chan struct{})
+	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		close(arrived)
+		select {
+		case <-answer:
+		case <-t.Context().Done():
+		}
+		w.WriteHeader(http.StatusNotFound)
+	}))
+	t.Cleanup(old.Close)
+
+	_, _, err := h.acme.Create(t.Context(), "crm", notifyq.WebhookSettings{URL: old.URL, Events: []string{invoicePaid}}, h.op)
+	require.NoError(t, err)
+	h.burst("acme", 1, `{"a":1}`)
+	h.worker()
+	<-arrived
+
+	require.NoError(t, h.updateCRM(notifyq.WebhookSettings{URL: h.url + "/crm"}))
+	close(answer)
+	h.awaitLog(notifyq.WebhookPublished, 1)
+	require.Len(t, h.received("crm"), 1)
 }
 
 func TestOperatorIsRemindedOfADisabledEndpointForAWeek(t *testing.T) {
