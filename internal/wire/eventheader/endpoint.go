@@ -1,9 +1,6 @@
 package eventheader
 
-import (
-	"slices"
-	"strings"
-)
+import "slices"
 
 // Authorization is reserved in an event, but a tenant's endpoint may have it.
 const Authorization = "Authorization"
@@ -13,13 +10,11 @@ const (
 	maxEndpointBytes   = 4 << 10
 )
 
-var reservedInEndpoint = append(
-	slices.DeleteFunc(Reserved(), func(name string) bool { return strings.EqualFold(name, Authorization) }),
-	"content-type",
-
-	// The clouds' metadata services require these, so that a forged request cannot reach them.
-	"metadata", "metadata-*", "x-aliyun-ecs-metadata-*", "x-aws-ec2-metadata-*", "x-google-metadata-*", "x-identity-header",
-)
+// Receivers trust these names to describe the event, so a tenant must not choose their values. It may replace User-Agent and
+// X-Webhook-Key, which many receivers use for credentials.
+var reservedInEndpoint = slices.Concat(reservedInHook, []string{
+	"content-type", "webhook-id", "webhook-signature", "webhook-timestamp", "x-webhook-event-id", "x-webhook-topic",
+})
 
 // CheckEndpoint is like Check, for the headers of a tenant's endpoint.
 func CheckEndpoint(headers map[string]string) string {
@@ -38,5 +33,5 @@ func CheckEndpoint(headers map[string]string) string {
 		return "must have at most 4096 bytes of names and values in total"
 	}
 
-	return checkEach(headers, reservedInEndpoint)
+	return checkEach(headers, reservedInEndpoint, checkValue)
 }

@@ -27,8 +27,22 @@ func TestEndpointMayHaveTenHeadersOfItsOwn(t *testing.T) {
 
 	for _, name := range []string{
 		"", "A B", "content_type", "Host", "Proxy-Authorization", "Webhook-Signature", "Metadata", "Metadata-Flavor",
-		"X-aws-ec2-metadata-token",
+		"X-aws-ec2-metadata-token", "X-Forwarded-For", "Accept-Encoding", "webhook-id", "Webhook-Timestamp", "X-Webhook-Event-Id",
+		"X_Webhook_Topic",
 	} {
 		assert.NotEmpty(t, CheckEndpoint(map[string]string{name: "a"}), name)
+	}
+
+	for _, name := range []string{"Cookie", "User-Agent", "X-Webhook-Secret", "X-Webhook-Key", "Webhook-Token", "X-Delay"} {
+		assert.Empty(t, CheckEndpoint(map[string]string{name: "a"}), name)
+	}
+}
+
+func TestHookMayPassOnAnyText(t *testing.T) {
+	t.Parallel()
+	assert.Empty(t, CheckHook(map[string]string{"X-Endpoint": "Büro", "Webhook-Signature": "a", "Cookie": "b", "Content-Type": ""}))
+
+	for _, value := range []string{"a\r\nB: c", "a\x00", " a", "\xff"} {
+		assert.NotEmpty(t, CheckHook(map[string]string{"A": value}), "%q", value)
 	}
 }

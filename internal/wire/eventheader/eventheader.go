@@ -3,6 +3,7 @@
 package eventheader
 
 import (
+	"cmp"
 	"iter"
 	"maps"
 	"slices"
@@ -36,14 +37,19 @@ const (
 // Reserved lists the names that a publisher sets or that control a transport. A trailing "*" matches any suffix.
 func Reserved() []string { return slices.Clone(reserved) }
 
-var reserved = []string{
+// controlsHTTP lists the names that control HTTP or its proxies.
+var controlsHTTP = []string{
+	"accept-encoding", "connection", "content-length", "expect", "forwarded", "host", "http2-settings", "keep-alive", "proxy",
+	"proxy-*", "te", "trailer", "transfer-encoding", "upgrade", "x-forwarded-*", "x-http-method*", "x-method-override",
+	"x-original-url", "x-real-ip", "x-rewrite-url",
+}
+
+var reserved = slices.Concat(controlsHTTP, []string{
 	// Publishers. Libraries that verify webhooks also read svix-*.
 	"notifyq-*", "webhook-*", "x-webhook-*", "svix-*", "user-agent",
 
-	// HTTP and its proxies
-	"accept-encoding", "authorization", "connection", "content-length", "cookie", "expect", "forwarded", "host", "http2-settings",
-	"keep-alive", "proxy", "proxy-*", "te", "trailer", "transfer-encoding", "upgrade", "x-forwarded-*", "x-http-method*",
-	"x-method-override", "x-original-url", "x-real-ip", "x-rewrite-url",
+	// Credentials
+	"authorization", "cookie",
 
 	// NATS
 	"nats-*", "kv-operation",
@@ -51,7 +57,7 @@ var reserved = []string{
 	// RabbitMQ and its plugins
 	"bcc", "cc", "x-acquired-count", "x-death", "x-deduplication-header", "x-delay", "x-delivery-count", "x-first-death-*",
 	"x-last-death-*", "x-mqtt-*", "x-opt-*", "x-received-from", "x-shovelled*", "x-stream-filter-value", "x-stream-offset",
-}
+})
 
 // Get returns the value of a header, ignoring the case of its name.
 func Get(headers map[string]string, name string) (value string, found bool) {
@@ -95,13 +101,13 @@ func Check(headers map[string]string) string {
 	if rule := checkSize(headers); rule != "" {
 		return rule
 	}
-	return checkEach(headers, reserved)
+	return checkEach(headers, reserved, checkValue)
 }
 
-func checkEach(headers map[string]string, refused []string) string {
+func checkEach(headers map[string]string, refused []string, checkValue func(name, value string) string) string {
 	seen := make(map[string]bool, len(headers))
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
-		if rule := checkHeader(name, headers[name], refused); rule != "" {
+		if rule := cmp.Or(checkName(name, refused), checkValue(name, headers[name])); rule != "" {
 			return rule
 		}
 
@@ -134,14 +140,17 @@ func checkSize(headers map[string]string) string {
 	return ""
 }
 
-func checkHeader(name, value string, refused []string) string {
+func checkName(name string, refused []string) string {
 	if name == "" || len(name) > maxNameBytes || strings.ContainsFunc(name, isInvalidInName) {
 		return "must have names of 1 to 128 letters, digits, '_', '.' and '-'"
 	}
 	if pattern := reservedPattern(name, refused); pattern != "" {
 		return "must not have the reserved name " + pattern
 	}
+	return ""
+}
 
+func checkValue(name, value string) string {
 	// Transports trim values, and HTTP defines no character set for them.
 	if strings.ContainsFunc(value, isInvalidInValue) || strings.TrimSpace(value) != value {
 		return "must have values of printable ASCII without surrounding spaces"

@@ -1,10 +1,15 @@
 package eventheader
 
-import "slices"
+import (
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
 
-// A hook may set notifyq's own headers and the application's credentials, but none that controls HTTP or opens a metadata service.
-var reservedInHook = slices.DeleteFunc(slices.Clone(reservedInEndpoint), func(name string) bool {
-	return slices.Contains([]string{"notifyq-*", "webhook-*", "x-webhook-*", "svix-*", "user-agent", "content-type"}, name)
+var reservedInHook = slices.Concat(controlsHTTP, []string{
+	// The clouds' metadata services require these, so that a forged request cannot reach them.
+	"metadata", "metadata-*", "x-aliyun-ecs-metadata-*", "x-aws-ec2-metadata-*", "x-google-metadata-*", "x-identity-header",
 })
 
 // CheckHook is like Check, for the headers that the application adds to the requests to tenants' endpoints.
@@ -12,5 +17,14 @@ func CheckHook(headers map[string]string) string {
 	if rule := checkSize(headers); rule != "" {
 		return rule
 	}
-	return checkEach(headers, reservedInHook)
+	return checkEach(headers, reservedInHook, checkHookValue)
+}
+
+// checkHookValue allows UTF-8, because a hook may pass on an endpoint's name, URL or secret. A refusal would stop all of that
+// endpoint's deliveries.
+func checkHookValue(_, value string) string {
+	if !utf8.ValidString(value) || strings.ContainsFunc(value, unicode.IsControl) || strings.TrimSpace(value) != value {
+		return "must have values of UTF-8 without control characters and surrounding spaces"
+	}
+	return ""
 }

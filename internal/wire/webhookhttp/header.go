@@ -79,16 +79,11 @@ func Replace(header http.Header, given map[string]string) {
 			}
 		}
 
-		if isDescriptive(name) {
+		if strings.EqualFold(name, eventheader.ContentType) || strings.EqualFold(name, headerUserAgent) {
 			name = http.CanonicalHeaderKey(name) // beside another spelling, net/http would add its own User-Agent
 		}
 		header[name] = []string{value}
 	}
-}
-
-// isDescriptive reports whether a header describes the request's format or sender. Its value is no secret.
-func isDescriptive(name string) bool {
-	return strings.EqualFold(name, eventheader.ContentType) || strings.EqualFold(name, headerUserAgent)
 }
 
 // IsHeaderSafe reports whether text survives unchanged as a header value.

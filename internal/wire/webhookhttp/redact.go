@@ -17,6 +17,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/notifyq/notifyq/internal/wire/eventheader"
 	"github.com/notifyq/notifyq/internal/wire/signature"
 )
 
@@ -95,10 +96,11 @@ func (p *Private) credentials() [][]byte {
 	}
 
 	// These explain many failures, whichever header has them.
-	public := []string{p.Attempt.ID, p.Attempt.Topic, p.Attempt.timestamp()}
-	for name, list := range p.Header {
-		if !isDescriptive(name) && !slices.Contains(public, list[0]) {
-			values = append(values, headerParts(list[0])...)
+	public := []string{p.Attempt.ID, p.Attempt.Topic, p.Attempt.timestamp(), p.Attempt.UserAgent, p.Header.Get(eventheader.ContentType)}
+	isPublic := func(value string) bool { return slices.Contains(public, value) }
+	for _, list := range p.Header {
+		if !isPublic(list[0]) {
+			values = append(values, slices.DeleteFunc(headerParts(list[0]), isPublic)...)
 		}
 	}
 
@@ -112,6 +114,7 @@ func (p *Private) credentials() [][]byte {
 			html.EscapeString(value),
 			inJSON,
 			strings.ReplaceAll(inJSON, "/", `\/`), // as PHP writes it
+			goEscapes.Replace(inJSON),
 		}
 
 		slices.Sort(forms)
@@ -122,17 +125,27 @@ func (p *Private) credentials() [][]byte {
 	return all
 }
 
-var jsonEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+var (
+	jsonEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+	goEscapes   = strings.NewReplacer("<", `\u003c`, ">", `\u003e`, "&", `\u0026`) // what encoding/json adds to those
+)
 
-// headerParts returns a value, and the credentials in one such as "Bearer abc" or "Basic dTpw".
+// headerParts returns a value, and the credentials in one such as "Bearer abc", "Basic dTpw", "ann:abc" or "sid=abc; csrf=def".
 func headerParts(value string) []string {
+	parts := []string{value}
+	for field := range strings.FieldsFuncSeq(value, func(r rune) bool { return r == ';' || r == ',' }) {
+		if i := strings.IndexAny(field, "=:"); i >= 0 {
+			parts = append(parts, strings.Trim(field[i+1:], ` "`))
+		}
+	}
+
 	scheme, token, found := strings.Cut(value, " ")
 	if !found {
-		return []string{value}
+		return parts
 	}
 
 	token = strings.TrimSpace(token)
-	parts := []string{value, token}
+	parts = append(parts, token)
 	if !strings.EqualFold(scheme, "Basic") {
 		return parts
 	}

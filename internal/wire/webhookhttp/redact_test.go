@@ -36,6 +36,10 @@ func newPrivate(t testing.TB) *Private {
 	Replace(header, map[string]string{
 		"Authorization": "Basic YW5uOnAvdyt4", // ann:p/w+x
 		"X-Token":       "Bearer tok_12345",
+		"Cookie":        `sid=abc123; csrf="def456"`,
+		"X-Login":       "bob:a&b<c",
+		"User-Agent":    "let-me-in",
+		"X-Stamp":       "t=1767225600,v1=0161eb07",
 		"X-Env":         "test",
 		"X-Version":     "1",
 		"X-Event":       attempt.Topic,
@@ -51,6 +55,7 @@ func TestReceiversOwnWordsStay(t *testing.T) {
 		"unknown document doc-4711: title is required",
 		"notifications are off; the latest version is 1, and v2 is planned",
 		"cannot handle document.signed 019b76da-a800-7000-8000-000000000000 at 1767225600",
+		"the Bearer token, sid or csrf is wrong",
 		"notifyq must not send application/json",
 		string(p.Attempt.Body),
 	} {
@@ -64,7 +69,7 @@ func TestCredentialsAreRemoved(t *testing.T) {
 	for _, echo := range []string{
 		p.Secrets[0], "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", "MfKQ9r8GKYqrTwjUPD", p.Secrets[1], `my \"document\" key`,
 		"Basic YW5uOnAvdyt4", "YW5uOnAvdyt4", "ann:p/w+x", "ann", "p/w+x", `p\/w+x`, "p%2Fw%2Bx",
-		"Bearer tok_12345", "tok_12345", "test",
+		"Bearer tok_12345", "tok_12345", "test", "abc123", "def456", "a&b<c", `a\u0026b\u003cc`, "let-me-in", "0161eb07",
 		"757107ea0eb2509fc211221cce984b8a", strings.Fields(p.Header[signature.HeaderSignature][0])[1][3:],
 		p.URL.RequestURI(), "T0k3nT0k3n", "s3same",
 	} {
