@@ -38,11 +38,14 @@ type WebhookSettings struct {
 
 	// Secret is an existing signing secret, and only Create accepts it. It has at most 1,024 bytes of text, without control
 	// characters or surrounding white space. If it is empty, one is generated.
+	//
+	// The header webhook-signature is signed with the decoded secret if that is "whsec_" and base64, and otherwise with its text.
+	// Base64 without the prefix gets both signatures.
 	Secret string `json:"-"`
 
 	// Headers are sent with every request. There can be 10, with 4,096 bytes of printable ASCII in total. They are encrypted, and
-	// cannot be retrieved later. Content-Type, the names of cloud metadata services and those that are reserved in an event are
-	// refused, except Authorization.
+	// cannot be retrieved later. The names that describe the event are refused, such as Content-Type and webhook-signature. So
+	// are those that control HTTP, proxies or a cloud's metadata service, such as Host.
 	Headers map[string]string `json:"-"`
 
 	// Body is the format of the application's events. The default is TenantWebhooks.Body. It cannot be changed later.
@@ -122,7 +125,7 @@ type WebhookAttempt struct {
 	Error    string        // empty if it succeeded
 
 	// Response is the first 1 KB of a failed attempt's response body, without the endpoint's secrets. It can quote the
-	// request. An erasure clears it, and replaces the Error with "erased".
+	// request. For one of notifyq's own events, an erasure clears it and replaces the Error with "erased".
 	Response string
 }
 

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -31,10 +32,11 @@ func TestCustomersMoveWithoutChangingTheirReceivers(t *testing.T) {
 	f := newFixture(t)
 	ctx := t.Context()
 
-	const plain, standard = "correct horse battery", "whsec_c2l4dGVlbiBieXRlcyBvaw=="
-	ofStandard, err := standardwebhooks.NewWebhook(standard)
+	const plain = "correct horse battery"
+	const encoded = "c2l4dGVlbiBieXRlcyBvaw=="
+	ofDecoded, err := standardwebhooks.NewWebhook(encoded) // the prefix whsec_ is optional
 	require.NoError(t, err)
-	ofPlain, err := standardwebhooks.NewWebhookRaw([]byte(plain))
+	ofText, err := standardwebhooks.NewWebhookRaw([]byte(encoded))
 	require.NoError(t, err)
 
 	customers := map[string]struct {
@@ -42,9 +44,12 @@ func TestCustomersMoveWithoutChangingTheirReceivers(t *testing.T) {
 		verify func(h http.Header, body []byte) bool
 	}{
 		"hub":      {plain, func(h http.Header, body []byte) bool { return h.Get("X-Signature") == hubSignature(plain, body) }},
-		"standard": {standard, func(h http.Header, body []byte) bool { return ofStandard.Verify(body, h) == nil }},
-		"raw":      {plain, func(h http.Header, body []byte) bool { return ofPlain.Verify(body, h) == nil }},
+		"standard": {"whsec_" + encoded, func(h http.Header, body []byte) bool { return ofDecoded.Verify(body, h) == nil }},
+		"bare":     {encoded, func(h http.Header, body []byte) bool { return ofDecoded.Verify(body, h) == nil }},
+		"räw":      {encoded, func(h http.Header, body []byte) bool { return ofText.Verify(body, h) == nil }},
 	}
+
+	own := map[string]string{"Authorization": "Bearer a", "cookie": "b=1; c=2", "user-agent": "d", "X-Webhook-Secret": "e"}
 
 	const data = `{"event": "paid", "total": 1.10}` + "\n"
 	accepted := make(chan string, 100)
@@ -53,7 +58,11 @@ func TestCustomersMoveWithoutChangingTheirReceivers(t *testing.T) {
 		assert.NoError(t, err)
 
 		name := r.URL.Path[1:]
-		if r.Header.Get("Authorization") != "Bearer of-"+name || !customers[name].verify(r.Header, body) {
+		hasHeaders := r.Header.Get("X-Endpoint") == name
+		for key, value := range own {
+			hasHeaders = hasHeaders && slices.Equal(r.Header.Values(key), []string{value})
+		}
+		if !hasHeaders || !customers[name].verify(r.Header, body) {
 			w.WriteHeader(http.StatusUnauthorized)
 			return
 		}
@@ -74,7 +83,7 @@ func TestCustomersMoveWithoutChangingTheirReceivers(t *testing.T) {
 		Topics:         []string{"invoice.paid"},
 		Body:           notifyq.WebhookBodyData,
 		Headers: func(_ context.Context, m notifyq.WebhookMessage) (map[string]string, error) {
-			return map[string]string{"X-Signature": hubSignature(m.Secret, m.Body)}, nil
+			return map[string]string{"X-Signature": hubSignature(m.Secret, m.Body), "X-Endpoint": m.Endpoint.Name}, nil
 		},
 	}
 	f.client = f.newClient(notifyq.ClientConfig{TenantWebhooks: webhooks})
@@ -85,7 +94,7 @@ func TestCustomersMoveWithoutChangingTheirReceivers(t *testing.T) {
 			URL:     server.URL + "/" + name,
 			Events:  []string{"invoice.paid"},
 			Secret:  customer.secret,
-			Headers: map[string]string{"Authorization": "Bearer of-" + name},
+			Headers: own,
 		}, byOperator)
 		require.NoError(t, err)
 	}
@@ -96,6 +105,7 @@ func TestCustomersMoveWithoutChangingTheirReceivers(t *testing.T) {
 	}))
 	require.NoError(t, notifyqtest.RunDue(ctx, f.pool, notifyq.WorkerConfig{Client: f.client, TenantWebhooks: webhooks}))
 
-	require.Len(t, accepted, 3)
-	require.ElementsMatch(t, []string{"hub " + data, "standard " + data, "raw " + data}, []string{<-accepted, <-accepted, <-accepted})
+	require.Len(t, accepted, 4)
+	require.ElementsMatch(t, []string{"hub " + data, "standard " + data, "bare " + data, "räw " + data},
+		[]string{<-accepted, <-accepted, <-accepted, <-accepted})
 }

@@ -48,27 +48,33 @@ func ParseSecrets(secrets []string) ([]Key, error) {
 }
 
 // EndpointKeys returns the keys for the secrets of a tenant's endpoint, which may have been imported from another system. A secret
-// that is SecretPrefix and base64 is decoded, as the standard's libraries do. Any other text is the key itself.
+// that is SecretPrefix and base64 is decoded, and any other text is the key itself.
+//
+// Base64 without the prefix gives both keys. The standard's libraries decode it too, but it may also be a password.
 func EndpointKeys(secrets []string) []Key {
-	keys := make([]Key, len(secrets))
-	for i, secret := range secrets {
-		keys[i] = endpointKey(secret)
+	keys := make([]Key, 0, len(secrets))
+	for _, secret := range secrets {
+		keys = append(keys, readingsOf(secret)...)
 	}
 	return keys
 }
 
-func endpointKey(secret string) Key {
-	encoded, found := strings.CutPrefix(secret, SecretPrefix)
-	encoded = strings.TrimRight(encoded, "=") // some libraries need no padding
-	if !found || encoded == "" {
-		return Key{raw: []byte(secret)}
+func readingsOf(secret string) []Key {
+	text := Key{raw: []byte(secret)}
+	encoded, hasPrefix := strings.CutPrefix(secret, SecretPrefix)
+	raw, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "=")) // some libraries need no padding
+	if err != nil {
+		return []Key{text}
 	}
 
-	raw, err := base64.RawStdEncoding.DecodeString(encoded)
-	if err != nil {
-		return Key{raw: []byte(secret)}
+	switch {
+	case len(raw) == 0:
+		return []Key{text}
+	case hasPrefix:
+		return []Key{{raw: raw}}
+	default:
+		return []Key{text, {raw: raw}}
 	}
-	return Key{raw: raw}
 }
 
 func parseSecret(secret string) (Key, error) {

@@ -228,16 +228,21 @@ func FuzzVerify(f *testing.F) {
 	})
 }
 
-func TestEndpointKeyIsDecodedOnlyWithThePrefixAndBase64(t *testing.T) {
+func TestEndpointKeysCoverBothReadingsOfASecret(t *testing.T) {
 	t.Parallel()
-	for secret, want := range map[string]string{
-		"whsec_c2hvcnQ=":    "short",
-		"whsec_c2hvcnQ":     "short",
-		"c2hvcnQ=":          "c2hvcnQ=",
-		"whsec_not-base64!": "whsec_not-base64!",
-		"whsec_":            "whsec_",
-		" plain ":           " plain ",
+	for secret, want := range map[string][]string{
+		"whsec_c2hvcnQ=":    {"short"},
+		"whsec_c2hvcnQ":     {"short"},
+		"c2hvcnQ=":          {"c2hvcnQ=", "short"},
+		"whsec_not-base64!": {"whsec_not-base64!"},
+		"whsec_":            {"whsec_"},
+		"==":                {"=="},
+		" plain ":           {" plain "},
 	} {
-		require.Equal(t, want, string(EndpointKeys([]string{secret})[0].raw), secret)
+		var got []string
+		for _, key := range EndpointKeys([]string{secret}) {
+			got = append(got, string(key.raw))
+		}
+		require.Equal(t, want, got, secret)
 	}
 }
