@@ -59,6 +59,7 @@ func (g Guard) Target(rawURL string) (target *url.URL, rule string) {
 		return nil, rule
 	}
 
+	u.RawPath = EncodeQuery(u.RawPath) // otherwise net/url would encode the decoded path, and %2F would become a slash
 	u.RawQuery = EncodeQuery(u.RawQuery)
 	return u, ""
 }

@@ -9,9 +9,9 @@ import (
 
 func TestTargetEncodesOnlyWhatServersRefuseInAQuery(t *testing.T) {
 	t.Parallel()
-	target, rule := Guard{}.Target(`https://example.test/ö?shop=Köln&b[]="a"+%2f&a`)
+	target, rule := Guard{}.Target(`https://example.test/a%2Fb/ö?shop=Köln&b[]="a"+%2f&a`)
 	require.Empty(t, rule)
-	require.Equal(t, `/%C3%B6?shop=K%C3%B6ln&b[]=%22a%22+%2f&a`, target.RequestURI())
+	require.Equal(t, `/a%2Fb/%C3%B6?shop=K%C3%B6ln&b[]=%22a%22+%2f&a`, target.RequestURI())
 }
 
 func FuzzEncodeQuery(f *testing.F) {
