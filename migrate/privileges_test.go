@@ -110,3 +110,18 @@ func TestUpgradeGivesMeasureJSONOnlyToItsCallers(t *testing.T) {
 		 where j.error is null and n.error is null`))
 	require.Zero(t, count(t, admin, "select has_function_privilege('public', 'notifyq.measure_json'::regproc, 'execute')::integer"))
 }
+
+func TestUpgradeLetsASenderOfWebhooksPassJSON(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	admin, role, pool := withRole(t)
+	exec(t, admin, "%s", upTo(t, 71))
+	exec(t, admin, `revoke execute on all functions in schema notifyq from public;
+		grant usage on schema notifyq to %[1]s;
+		grant execute on function notifyq.send_webhook, notifyq.try_send_webhook to %[1]s;
+		grant select on notifyq.tenant_endpoints, notifyq.tenant_limits, notifyq.tenant_purges to %[1]s`, role)
+
+	exec(t, admin, "%s", upgradeSQL(t, 71, false))
+
+	require.Zero(t, count(t, pool, `select notifyq.send_webhook('acme', 'a', '{}'::json) + notifyq.send_webhook('acme', 'a', '{}'::jsonb)`))
+}

@@ -159,7 +159,8 @@ begin
 end $$;
 
 ---- step: grant the overloads ----
--- Each gets the grantees of the function that takes text. An upgrade then needs no new grants.
+-- Each gets the grantees of the function that takes text. So does measure_json(), which reads no table and which the jsonb overload
+-- calls. An upgrade then needs no new grants.
 do $$
 declare
     overload record;
@@ -172,7 +173,7 @@ begin
         for g in select case a.grantee when 0 then 'public' else a.grantee::regrole::text end as grantee
                    from pg_proc p, aclexplode(coalesce(p.proacl, acldefault('f', p.proowner))) a
                   where p.oid = overload.original::regprocedure loop
-            execute format('grant execute on function %s to %s', overload.signature, g.grantee);
+            execute format('grant execute on function %s, {{.Schema}}.measure_json(jsonb, integer) to %s', overload.signature, g.grantee);
         end loop;
     end loop;
 end $$;
