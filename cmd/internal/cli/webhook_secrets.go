@@ -48,7 +48,7 @@ func withoutPath(err error) error {
 	return err
 }
 
-// readSecret returns "" without -secret-file. It removes only a final line break, because the exact text is the key.
+// readSecret returns "" without -secret-file. It removes only final line breaks, because the exact text is the key.
 func (c *webhookCall) readSecret() (string, error) {
 	if c.secretFile == "" {
 		return "", nil
@@ -59,7 +59,7 @@ func (c *webhookCall) readSecret() (string, error) {
 		return "", usageError("-secret-file %s", err)
 	}
 
-	secret := strings.TrimSuffix(strings.TrimSuffix(text, "\n"), "\r")
+	secret := strings.TrimRight(text, "\r\n")
 	if secret == "" { // the API would generate a secret that the receiver does not know
 		return "", usageError("-secret-file is empty")
 	}

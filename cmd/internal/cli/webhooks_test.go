@@ -98,6 +98,7 @@ func TestWebhooksImportsAnEndpointWithoutShowingItsSecrets(t *testing.T) {
 		{create + "- -headers-file -", "private", exitUsage, "only one"},
 		{create + "-", "private\r\n", exitDone, "created with the given secret"},
 		{create + "-", "private", exitDone, "Nothing was changed"},
+		{create + "-", "private\r\n\r\n", exitDone, "Nothing was changed"},
 		{create + "-", "private2", exitForbidden, "already has"},
 		{"show", "", exitDone, "Authorization, X-Shop"},
 		{"update -to https://example.test/b", "", exitUsage, "headers"},

@@ -153,6 +153,9 @@ func parseLine(number int, text string) (line, error) {
 	if strings.ContainsFunc(rendered, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return line{}, errors.New("must give printable ASCII; pass the result of hmac to hex or base64")
 	}
+	if strings.Contains(rendered, `\n`) { // the next header would become part of this one, such as a signature
+		return line{}, errors.New(`must end with a real line break instead of \n; you can put the lines in a file`)
+	}
 	if rule := eventheader.CheckHook(map[string]string{l.name: rendered}); rule != "" {
 		return line{}, errors.New(rule)
 	}

@@ -21,6 +21,7 @@ func TestTemplatesGiveTheCommonSchemes(t *testing.T) {
 		X-Long: {{hmac "sha512" .Secret .Body | base64}}
 		Stripe-Signature: t={{.Timestamp}}{{range .Secrets}},v1={{hmac "sha256" . $.Timestamp "." $.Body | hex}}{{end}}
 		X-Event: {{.Topic}} at {{.Time.Format "15:04"}}
+		X-Joined: {{hmac "sha1" .Secret .Timestamp "\n" .Body | hex | len}}
 		X-Plan: {{if eq .Tenant "bolt"}}old{{end}}`)
 	require.NoError(t, err)
 
@@ -39,8 +40,9 @@ func TestTemplatesGiveTheCommonSchemes(t *testing.T) {
 		"X-Long":                "vRu7+3qCi+hsm3GwOmpUauD15LnA7d0oL4HctkQDxIYkyb5vi1N4JNPQcBcgLUuXvAYyeq6RXdPevT7Q3P2PXw==",
 		"Stripe-Signature": "t=1767225600,v1=0161eb073ae8a3d7a36b7277f9647604a8f9f554b27a05a18c33e4531ed6ce51" +
 			",v1=9f5e1ca702f70c73e0eff2e3d643e1f0aaf037350d96410996271da707568f4b",
-		"X-Event": "invoice.paid at 00:00",
-		"X-Plan":  "",
+		"X-Event":  "invoice.paid at 00:00",
+		"X-Joined": "40",
+		"X-Plan":   "",
 	}, headers)
 }
 
@@ -56,6 +58,7 @@ func TestMistakesAreFoundAtStartup(t *testing.T) {
 		`A: {{hmac "canary" .Secret .Body|hex}}`: `must be "sha256", "sha1" or "sha512"`,
 		`A: {{hmac "sha256" .Secret .Body}}`:     "pass the result of hmac to hex or base64",
 		`A: b{{"\n"}}Host: canary`:               "must give printable ASCII",
+		`A: {{.Topic}}\nB: canary`:               "real line break",
 		"Host: canary":                           "line 1 must not have the reserved name host",
 		"can ary: b":                             "line 1 must have names of",
 		"A: b\na: canary":                        "line 2 must not repeat a name",

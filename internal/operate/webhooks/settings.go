@@ -13,6 +13,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/internal/wire/eventheader"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
@@ -63,11 +64,11 @@ func parseSettings(c *action.Client, s notifyqtype.WebhookSettings) (notifyqtype
 }
 
 // checkSecret refuses surrounding spaces. They may come from copying or be part of the key, so neither keeping nor trimming is safe.
-func checkSecret(secret string) error {
-	if strings.TrimSpace(secret) != secret {
-		return action.Invalid("Secret", "must not start or end with white space")
+func checkSecret(text string) error {
+	if secret.Trim(text) != text {
+		return action.Invalid("Secret", "must not start or end with white space or a byte order mark")
 	}
-	return action.CheckText("Secret", secret, maxSecretBytes)
+	return action.CheckText("Secret", text, maxSecretBytes)
 }
 
 // CheckBody refuses an unknown format. An empty one stands for the default.
