@@ -1047,7 +1047,7 @@ CREATE INDEX webhook_deliveries_ended ON webhook_deliveries (COALESCE(published_
 CREATE INDEX webhook_deliveries_endpoint_due ON webhook_deliveries (endpoint_id, next_attempt_at, id) WHERE COALESCE(published_at, parked_at) IS NULL;
 CREATE INDEX webhook_deliveries_log ON webhook_deliveries (endpoint_id, num_nonnulls(published_at, parked_at, parked_at), created_at, event_id);
 CREATE INDEX webhook_deliveries_recipient ON webhook_deliveries (recipient_key) WHERE recipient_key IS NOT NULL;
-CREATE INDEX webhook_deliveries_skipped ON webhook_deliveries (endpoint_id, created_at) WHERE (last_error = ANY (ARRAY['not_sent: no encryption key of the worker decrypts the signing secret'::text, 'not_sent: the sending application could not prepare the request, and will try again'::text])) AND num_nonnulls(published_at, parked_at) = 0;
+CREATE INDEX webhook_deliveries_skipped ON webhook_deliveries (endpoint_id, created_at) WHERE (last_error = ANY (ARRAY['not_sent: no encryption key of the worker decrypts the signing secret'::text, 'not_sent: the headers of the endpoint cannot be decrypted, and must be set again'::text, 'not_sent: the sending application could not prepare the request, and will try again'::text])) AND num_nonnulls(published_at, parked_at) = 0;
 CREATE INDEX webhook_deliveries_tests ON webhook_deliveries (endpoint_id) WHERE topic = 'webhook.test'::text AND num_nonnulls(published_at, parked_at) = 0;
 CREATE INDEX webhook_deliveries_unreadable ON webhook_deliveries (endpoint_id, created_at) WHERE last_error = 'not_sent: no encryption key of the worker decrypts the signing secret'::text AND num_nonnulls(published_at, parked_at) = 0;
 CREATE INDEX webhook_deliveries_user ON webhook_deliveries (user_id) WHERE user_id IS NOT NULL;

@@ -37,6 +37,11 @@ type WebhookRequest struct {
 	Body []byte
 }
 
+// LogValue identifies the request. It omits the URL, the headers and the body.
+func (r WebhookRequest) LogValue() slog.Value {
+	return slog.GroupValue(slog.Any("endpoint", r.Endpoint), slog.String("eventId", r.EventID.String()), slog.String("topic", r.Topic))
+}
+
 // WebhookResponse is an endpoint's response. Any 2xx status acknowledges the event.
 type WebhookResponse struct {
 	Status int

@@ -192,11 +192,16 @@ func (s *snapshot) skippedProblems() []notifyqtype.Problem {
 			Text:     "Deliveries to " + endpoint + " are waiting, because a worker cannot ",
 		}
 
-		if e.Reason == store.HeadersFailed {
+		switch e.Reason {
+		case store.HeadersFailed:
 			p.Code = notifyqtype.ProblemHeadersFailing
 			p.Text += "prepare their headers."
 			p.Do = "Find webhook.headers_failed in the workers' logs. Then fix TENANT_WEBHOOK_HEADERS (TenantWebhooks.Headers in Go)."
-		} else {
+		case store.HeadersUnreadable:
+			p.Code = notifyqtype.ProblemSecretUnreadable
+			p.Text += "decrypt its headers."
+			p.Do = "Add the key that encrypted them to the workers' ENCRYPTION_KEYS, or set the endpoint's headers again."
+		default:
 			p.Code = notifyqtype.ProblemSecretUnreadable
 			p.Text += "decrypt its secret."
 			p.Do = "Add the key that encrypted it to the workers' ENCRYPTION_KEYS. If that key is lost, rotate the endpoint's secret."

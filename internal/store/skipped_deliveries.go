@@ -11,11 +11,13 @@ import (
 // The last errors of deliveries that a worker skipped, because it could not build their requests. The tenant reads them. They are
 // part of the predicate of webhook_deliveries_skipped, so they must not change.
 const (
-	SecretUnreadable = "not_sent: no encryption key of the worker decrypts the signing secret"
-	HeadersFailed    = "not_sent: the sending application could not prepare the request, and will try again"
+	SecretUnreadable  = "not_sent: no encryption key of the worker decrypts the signing secret"
+	HeadersUnreadable = "not_sent: the headers of the endpoint cannot be decrypted, and must be set again"
+	HeadersFailed     = "not_sent: the sending application could not prepare the request, and will try again"
 )
 
 const skippedSQL = `e.last_error in ('` + SecretUnreadable + `',
+                            '` + HeadersUnreadable + `',
                             '` + HeadersFailed + `')
        and num_nonnulls(e.published_at, e.parked_at) = 0`
 
@@ -23,7 +25,7 @@ const skippedSQL = `e.last_error in ('` + SecretUnreadable + `',
 type SkippedEndpoint struct {
 	Tenant     string
 	Name       string
-	Reason     string // SecretUnreadable or HeadersFailed
+	Reason     string // SecretUnreadable, HeadersUnreadable or HeadersFailed
 	Deliveries int
 	Since      time.Time
 }

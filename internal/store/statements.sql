@@ -10288,6 +10288,7 @@ select id from back;
 with mine as materialized (
     select e.id from "notifyq".webhook_deliveries e
      where e.last_error in ('not_sent: no encryption key of the worker decrypts the signing secret',
+                            'not_sent: the headers of the endpoint cannot be decrypted, and must be set again',
                             'not_sent: the sending application could not prepare the request, and will try again')
        and num_nonnulls(e.published_at, e.parked_at) = 0 and $1::text in ('', e.endpoint_id) and e.claim_token is null and e.deferred_for is null
      order by e.endpoint_id, e.created_at limit 1000 for update skip locked
@@ -10938,6 +10939,7 @@ select n.id, statement_timestamp(), (select max(c.paused_at) from "notifyq".chan
 with waiting as materialized (
     select e.endpoint_id, e.last_error, e.created_at from "notifyq".webhook_deliveries e
      where e.last_error in ('not_sent: no encryption key of the worker decrypts the signing secret',
+                            'not_sent: the headers of the endpoint cannot be decrypted, and must be set again',
                             'not_sent: the sending application could not prepare the request, and will try again')
        and num_nonnulls(e.published_at, e.parked_at) = 0
        and ($1::text is null or e.endpoint_id = any(array(select w.id from "notifyq".tenant_endpoints w where w.tenant = $1)))

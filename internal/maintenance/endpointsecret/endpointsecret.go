@@ -13,6 +13,7 @@ package endpointsecret
 
 import (
 	"encoding/json"
+	"errors"
 	"maps"
 	"slices"
 
@@ -25,6 +26,9 @@ func secretContext(e *store.TenantEndpoint) string  { return "webhook endpoint "
 func customContext(e *store.TenantEndpoint) string  { return "custom webhook endpoint " + e.ID }
 func headersContext(e *store.TenantEndpoint) string { return "webhook headers " + e.ID + " " + e.URL }
 
+// ErrHeaders means that an endpoint's secret is readable, but its headers are not. Rotating the secret does not help.
+var ErrHeaders = errors.New("the headers cannot be decrypted")
+
 // Credentials are what a request to an endpoint needs.
 type Credentials struct {
 	Secrets []string          // those in use, newest first
@@ -32,7 +36,7 @@ type Credentials struct {
 }
 
 // Open decrypts an endpoint's credentials. It ignores an unreadable previous secret, so that rotation repairs an endpoint whose
-// encryption key was lost. Unreadable headers are an error, because the receiver would refuse a request without them.
+// encryption key was lost. Unreadable headers are [ErrHeaders], because the receiver would refuse a request without them.
 func Open(keys *keyring.Ring, e *store.TenantEndpoint) (Credentials, error) {
 	current, err := openSecret(keys, e, e.Secret)
 	if err != nil {
@@ -41,7 +45,7 @@ func Open(keys *keyring.Ring, e *store.TenantEndpoint) (Credentials, error) {
 
 	headers, err := OpenHeaders(keys, e)
 	if err != nil {
-		return Credentials{}, err
+		return Credentials{}, ErrHeaders
 	}
 
 	opened := Credentials{Secrets: []string{current}, Headers: headers}

@@ -2,6 +2,7 @@ package tenants
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"net/url"
 	"time"
@@ -36,6 +37,9 @@ func (d *Deliveries) publish(ctx context.Context, e *relay.Event) relay.Result {
 	credentials, err := endpointsecret.Open(d.cfg.Keys, to)
 	if err != nil {
 		d.cfg.Logger.Error("webhook.secret_unreadable", "endpoint", to.ID)
+		if errors.Is(err, endpointsecret.ErrHeaders) {
+			return skipped(e, store.HeadersUnreadable)
+		}
 		return skipped(e, store.SecretUnreadable)
 	}
 

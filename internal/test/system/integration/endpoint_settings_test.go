@@ -74,6 +74,7 @@ func TestEndpointsCredentialsAreSentButNeverShown(t *testing.T) {
 
 	var printed bytes.Buffer
 	slog.New(slog.NewTextHandler(&printed, nil)).Info("", "settings", settings)
+	slog.New(slog.NewTextHandler(&printed, nil)).Info("", "request", notifyq.WebhookRequest{Header: request.Header})
 	settings.URL = ""
 	slog.New(slog.NewJSONHandler(&printed, nil)).Info("", "settings", []notifyq.WebhookSettings{settings})
 	require.NotContains(t, printed.String()+h.logs.written(), "canary")
@@ -88,7 +89,7 @@ func TestInvalidEndpointSettingsChangeNothing(t *testing.T) {
 	before := one[string](h.bundle, `select w::text from @tenant_endpoints w`)
 
 	for field, all := range map[string][]notifyq.WebhookSettings{
-		"Secret": {{Secret: "a\n"}, {Secret: " a"}, {Secret: "a\x00b"}, {Secret: "\xff"}, {Secret: strings.Repeat("a", 1025)}},
+		"Secret": {{Secret: "a\n"}, {Secret: " a"}, {Secret: "\ufeffa"}, {Secret: "a\x00b"}, {Secret: "\xff"}, {Secret: strings.Repeat("a", 1025)}},
 		"Body":   {{Body: "xml"}},
 		"Headers": {
 			{Headers: map[string]string{"Host": "a"}},
@@ -225,6 +226,12 @@ func TestHeadersSurviveRotationsAndWaitAfterALostKey(t *testing.T) {
 	h.logs.await(t, "webhook.secret_unreadable")
 	require.NoError(t, w.stop())
 	require.Len(t, h.received("crm"), 1)
+
+	// Another rotation would not help, and would end the secret that the receiver has just been given.
+	problem := h.health(h.client, "critical no_worker", "warning secret_unreadable").Problems[1]
+	require.Contains(t, problem.Do, "set the endpoint's headers again")
+	require.NotContains(t, problem.Do, "rotate")
+	require.Contains(t, h.awaitLog(notifyq.WebhookPending, 1)[0].LastError, "headers")
 
 	require.NoError(t, h.updateCRM(notifyq.WebhookSettings{Headers: headers}))
 	h.worker()
