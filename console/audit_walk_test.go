@@ -121,6 +121,7 @@ func (w *auditWalk) walkWebhooks() {
 	w.visit(endpoint).writes("/webhooks/{name}/test", "test_webhook", endpoint)
 
 	w.exec(`update @webhook_deliveries set topic = 'invoice.paid', parked_at = now(), parked_reason = 'exhausted', failure_count = 1`)
+	w.visit(w.linkTo(w.get(endpoint), "invoice.paid")).writes("/webhooks/{name}/deliveries/{event}/reveal", "reveal_webhook", endpoint)
 	w.visit(endpoint).writes("/webhooks/{name}/replay", "replay_webhook", endpoint)
 	w.visit(endpoint).writes("/webhooks/{name}/rotate", "rotate_webhook_secret", endpoint)
 	w.visit(endpoint).writes("/webhooks/{name}/disable", "disable_webhook", endpoint)

@@ -76,8 +76,7 @@ type Viewer struct {
 	// Tenant, if set, limits the user to that tenant's jobs and hides details of operators and workers.
 	Tenant *string
 
-	// NoReveal prevents the user from revealing recipients, payloads and unmasked errors. It also hides the bodies and responses
-	// of tenants' webhooks, which other users see without giving a reason.
+	// NoReveal prevents the user from revealing recipients, payloads, unmasked errors and the bodies of webhooks.
 	NoReveal bool
 
 	// MayViewUsers shows the people that package users stores, with their contacts, preferences and notices. The console's
@@ -155,6 +154,12 @@ func (s *site) routes() map[string]func(*request) error {
 	maps.Copy(routes, s.webhookRoutes())
 	maps.Copy(routes, s.receiverRoutes())
 	maps.Copy(routes, userRoutes())
+
+	// The portal lacks these.
+	maps.Copy(routes, map[string]func(*request) error{
+		"POST /webhooks/{name}/deliveries/{event}/reveal": withPage(serveDelivery, revealDelivery),
+		"GET /webhooks/{name}/deliveries/{event}/reveal":  redirectToDelivery,
+	})
 	return routes
 }
 

@@ -2,6 +2,7 @@ package console
 
 import (
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,6 +11,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/operate/webhooks"
 )
 
 // deliveryPage is the template data for the delivery of an event to a tenant's endpoint.
@@ -21,7 +24,41 @@ type deliveryPage struct {
 	HasJob   bool
 }
 
+// serveDelivery shows a customer all of her delivery. An operator must reveal its personal data.
 func serveDelivery(req *request) error {
+	return req.showDelivery(func(client *notifyq.Client, endpoint string, event uuid.UUID) (notifyq.WebhookDelivery, error) {
+		delivery, err := client.WebhookEndpoints().Delivery(req.ctx(), endpoint, event)
+		if req.isPortal() {
+			return inCustomersWords(delivery), err
+		}
+		return withoutPersonalData(delivery), err
+	})
+}
+
+// revealDelivery records the access in the audit log, then serves the unmasked page.
+func revealDelivery(req *request) error {
+	if req.viewer.NoReveal {
+		return errNoReveal
+	}
+
+	op, err := req.operation()
+	if err != nil {
+		return err
+	}
+	if op.Reason == "" {
+		return errNoReason
+	}
+
+	return req.showDelivery(func(client *notifyq.Client, endpoint string, event uuid.UUID) (notifyq.WebhookDelivery, error) {
+		return webhooks.Reveal(req.ctx(), core.Of(client), endpoint, event, op)
+	})
+}
+
+func redirectToDelivery(req *request) error {
+	return req.redirect(webhookPath(req.r.URL.Query().Get("tenant"), req.r.PathValue("name"), "/deliveries/"+url.PathEscape(req.r.PathValue("event"))))
+}
+
+func (req *request) showDelivery(read func(client *notifyq.Client, endpoint string, event uuid.UUID) (notifyq.WebhookDelivery, error)) error {
 	event, err := uuid.Parse(req.r.PathValue("event"))
 	if err != nil {
 		return errNoWebhook
@@ -40,19 +77,13 @@ func serveDelivery(req *request) error {
 		return err
 	}
 
-	delivery, err := req.clientOf(hook.Tenant).WebhookEndpoints().Delivery(req.ctx(), hook.ID, event)
+	delivery, err := read(req.clientOf(hook.Tenant), hook.ID, event)
 	if err != nil {
 		return replaceNotFound(err, errNoWebhook)
-	}
-	if req.viewer.NoReveal {
-		delivery = withoutPersonalData(delivery)
 	}
 
 	page := deliveryPage{AsOf: asOf, Endpoint: hook, Delivery: delivery, HasJob: delivery.JobID != uuid.Nil && !req.isPortal()}
 	for _, attempt := range slices.Backward(delivery.Attempts) {
-		if req.isPortal() {
-			attempt.Error = errorForCustomer(attempt)
-		}
 		page.Attempts = append(page.Attempts, webhookAttempt{attempt})
 	}
 

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -56,7 +57,7 @@ func TestEndpointsNameStaysOneSegment(t *testing.T) {
 	require.Contains(t, b.get(b.linkTo(b.get("audit"), "Endpoint")), "disabled manually")
 }
 
-func TestDeliverysBodyNeedsTheRightToReveal(t *testing.T) {
+func TestDeliverysBodyMustBeRevealed(t *testing.T) {
 	t.Parallel()
 	var noReveal atomic.Bool
 	b := open(t, console.Options{Viewer: func(*http.Request) (console.Viewer, error) {
@@ -69,11 +70,15 @@ func TestDeliverysBodyNeedsTheRightToReveal(t *testing.T) {
 
 	path := b.linkTo(b.get(crmPage), "invoice.paid")
 	page := b.get(path)
-	require.Contains(t, page, "body-canary")
-	require.Contains(t, page, "response-canary")
-
-	noReveal.Store(true)
-	page = b.get(path)
 	require.Contains(t, page, "422 Unprocessable Entity")
 	require.NotContains(t, page+b.get(crmPage), "canary")
+
+	reveal := b.formWithButton(page, "Reveal personal data")
+	require.NotContains(t, reveal.submit("reason", " "), "canary")
+	require.Regexp(t, `(?s)response-canary.*body-canary`, reveal.submit("reason", "ticket 7"))
+	require.Contains(t, b.get(strings.Replace(path, "?", "/reveal?", 1)), "are hidden", "a reload reveals nothing")
+
+	noReveal.Store(true)
+	require.NotContains(t, b.get(path), "Reveal personal data")
+	require.NotContains(t, reveal.submit("reason", "ticket 7"), "canary")
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/webhooktest"
 )
 
@@ -231,9 +232,20 @@ func TestPortalErrorsAreWrittenForCustomers(t *testing.T) {
 	}
 
 	b.exec(`select @send_webhook('acme', 'invoice.paid', '{}')`)
-	b.exec(`update @webhook_deliveries set last_error = 'not_sent: the worker lacks a key', attempts = $1`,
-		[]string{"0 1 0\nthe worker has crashed", "0 2 5\nnot_sent: webhook: no connection\n"})
-	require.Contains(t, b.get(b.linkTo(b.get(portalCRM), "invoice.paid")), ">no connection<")
+	delivery := b.linkTo(b.get(portalCRM), "invoice.paid")
+	b.exec(`update @webhook_deliveries set last_error = 'rejected: webhook: 422', failure_count = 1`) // as 0.9.0 leaves it
+	require.Contains(t, b.get(delivery), ">422<")
+
+	b.exec(`update @webhook_deliveries set last_error = $1, attempts = $2`,
+		store.SecretUnreadable, []string{"0 1 0\nthe worker has crashed", "0 2 5\nnot_sent: webhook: no connection\n"})
+	require.Contains(t, b.get(delivery), ">no connection<")
+	require.Contains(t, b.get(delivery), "could not be prepared")
+
+	test := func() string { return b.formWithButton(b.get(portalCRM), "Send test event").submit() }
+	for range 5 {
+		test()
+	}
+	requireNoSuccess(t, test(), "Too many tests")
 
 	r := httptest.NewRequest(http.MethodPost, "/x/y/webhooks/My%20CRM/delete?account=acme", nil)
 	r.Header.Set("Sec-Fetch-Site", "same-site")

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"net/http"
 	"regexp"
+	"slices"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // This file has what the portal says differently. A customer knows nothing of tenants, operators or the queue's states.
@@ -51,12 +53,28 @@ func (w stateWords) state(word string) notifyq.WebhookState {
 // errorCodes matches the start of a sender's error, as in "not_sent: webhook: no connection".
 var errorCodes = regexp.MustCompile(`^[a-z_]+: (webhook: )?`)
 
-// errorForCustomer returns an attempt's error without its codes. An error that has none is about our side, such as a crash.
-func errorForCustomer(a notifyq.WebhookAttempt) string {
-	if a.Error != "" && !errorCodes.MatchString(a.Error) {
+// errorForCustomer returns an error without its codes. An error that has none is about our side, such as a crash.
+func errorForCustomer(text string) string {
+	switch {
+	case text == store.SecretUnreadable, text == store.HeadersFailed:
+		return "The request could not be prepared on our side."
+	case text != "" && !errorCodes.MatchString(text):
 		return "No details are available."
 	}
-	return errorCodes.ReplaceAllString(a.Error, "")
+	return errorCodes.ReplaceAllString(text, "")
+}
+
+// inCustomersWords keeps the last error only if no attempt shows it. That happens if no request could be made, or 0.9.0 made it.
+func inCustomersWords(d notifyq.WebhookDelivery) notifyq.WebhookDelivery {
+	if slices.ContainsFunc(d.Attempts, func(a notifyq.WebhookAttempt) bool { return a.Error == d.LastError }) {
+		d.LastError = ""
+	}
+
+	d.LastError = errorForCustomer(d.LastError)
+	for i := range d.Attempts {
+		d.Attempts[i].Error = errorForCustomer(d.Attempts[i].Error)
+	}
+	return d
 }
 
 var (
@@ -76,6 +94,7 @@ var (
 // reach customers.
 func explainToCustomer(err error, page *pageError) *pageError {
 	reworded := func(title, do string) *pageError { return &pageError{status: page.status, title: title, Do: do} }
+	invalid, _ := errors.AsType[*notifyq.InvalidError](err)
 
 	switch {
 	case page == errRefused:
@@ -86,6 +105,8 @@ func explainToCustomer(err error, page *pageError) *pageError {
 		return reworded("The request was blocked", "It came from another site. Nothing was changed.")
 	case errors.Is(err, page): // a form's own message
 		return page
+	case invalid != nil && invalid.Field == "Endpoint":
+		return reworded("No test was sent", "Too many tests are unfinished. Wait for their results.")
 	case errors.Is(err, notifyq.ErrCapReached):
 		return errTooManyEndpoints
 	case errors.Is(err, notifyq.ErrTenantMoved), errors.Is(err, notifyq.ErrTenantPurging):

@@ -59,6 +59,7 @@ func (a *apiHandler) authorize(call *route.Call, r *http.Request, rt *route.Rout
 	call.AllTenants = identity.AllTenants
 	call.ActsForTenants = identity.allows(ScopeTenants)
 	call.ChangesUsers = identity.allows(ScopeUsers)
+	call.ReadsWebhookBodies = identity.allows(ScopeWebhooks)
 	call.ListsUsers = identity.allows(ScopeRead) && identity.allows(ScopeUsers)
 
 	call.Client = a.cfg.Client
@@ -138,7 +139,7 @@ type Scope string
 const (
 	ScopeSchedule Scope = "schedule" // schedule notifications
 	ScopeRead     Scope = "read"     // read jobs, attempts, failures, redrives, channels, holds and workers
-	ScopeReveal   Scope = "reveal"   // read payloads, with an audit log entry
+	ScopeReveal   Scope = "reveal"   // read payloads and the bodies of webhooks, with an audit log entry
 	ScopeOperate  Scope = "operate"  // change jobs, erase recipients, pause and resume channels, manage webhook endpoints
 	ScopeUsers    Scope = "users"    // read and change users, their preferences and inboxes; see package users/api
 	ScopeWebhooks Scope = "webhooks" // manage a tenant's webhook endpoints and read their deliveries, without access to its jobs

@@ -117,6 +117,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"POST /webhook-endpoints", "GET /webhook-endpoints/{name}", "PATCH /webhook-endpoints/{name}", "DELETE /webhook-endpoints/{name}",
 		"POST /webhook-endpoints/{name}/disable", "POST /webhook-endpoints/{name}/rotate-secret", "POST /webhook-endpoints/{name}/test",
 		"GET /webhook-endpoints/{name}/deliveries", "GET /webhook-endpoints/{name}/deliveries/{eventId}", "POST /webhook-endpoints/{name}/replay",
+		"POST /webhook-endpoints/{name}/deliveries/{eventId}/reveal",
 		"POST /channels/{channel}/resume", "GET /webhook-endpoints", "POST /webhook-endpoints/{name}/enable", "GET /health", "GET /livez",
 		"GET /readyz", "GET /metrics", "POST /webhooks/mock", "POST /contents",
 		"GET /notifications/{id}/explain", "POST /notifications/search", "GET /channels", "GET /workers", "GET /holds",

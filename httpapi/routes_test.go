@@ -141,6 +141,7 @@ PATCH  /webhook-endpoints/{name}               -       401    401     403      4
 DELETE /webhook-endpoints/{name}               -       401    401     403      403  404     404  404   404   404
 GET    /webhook-endpoints/{name}/deliveries    -       401    401     403      403  404     404  404   404   404
 GET    /webhook-endpoints/{name}/deliveries/{eventId} - 401   401     403      403  404     404  404   404   404
+POST   /webhook-endpoints/{name}/deliveries/{eventId}/reveal - 401 401 403  403  404     404  404   404   404
 POST   /webhook-endpoints/{name}/disable       -       401    401     403      403  404     404  404   404   404
 POST   /webhook-endpoints/{name}/rotate-secret -       401    401     403      403  404     404  404   404   404
 POST   /webhook-endpoints/{name}/test          -       401    401     403      403  404     404  404   404   404
@@ -256,6 +257,8 @@ func (c *cell) ask(t *testing.T, s *server) testResponse {
 		"/webhook-endpoints":               `{"name":"{key}","url":"https://example.test"}`,
 		"/webhook-endpoints/{name}":        `{}`,
 		"/webhook-endpoints/{name}/replay": `{"state":"parked"}`,
+
+		"/webhook-endpoints/{name}/deliveries/{eventId}/reveal": `{"reason":"ticket"}`,
 	}[c.route]
 	if c.method != http.MethodPost && c.method != http.MethodPut && c.method != http.MethodPatch {
 		text = ""

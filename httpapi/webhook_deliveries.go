@@ -6,6 +6,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/operate/webhooks"
 	"github.com/notifyq/notifyq/internal/server/decode"
 	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/wire/api"
@@ -44,10 +46,40 @@ func getDelivery(ctx context.Context, call *route.Call) (route.Reply, error) {
 	if err != nil {
 		return route.Reply{}, err
 	}
+	if !call.ReadsWebhookBodies {
+		delivery = delivery.WithoutBodies()
+	}
 
+	return route.Reply{Body: newDeliveryDetails(&delivery)}, nil
+}
+
+type revealDeliveryBody struct {
+	Reason string `json:"reason" decode:"library" minLength:"1" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
+}
+
+func revealDelivery(ctx context.Context, call *route.Call) (route.Reply, error) {
+	eventID, err := pathUUID(call, "eventId")
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	var req revealDeliveryBody
+	if err := call.Decode(&req); err != nil {
+		return route.Reply{}, err
+	}
+
+	delivery, err := webhooks.Reveal(ctx, core.Of(webhookOwner(call)), call.Request.PathValue("name"), eventID, call.Operation(req.Reason))
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: newDeliveryDetails(&delivery)}, nil
+}
+
+func newDeliveryDetails(delivery *notifyq.WebhookDelivery) api.WebhookDeliveryDetails {
 	body := api.WebhookDeliveryDetails{
-		WebhookDelivery: newWebhookDeliveryBody(&delivery),
-		RequestBody:     string(delivery.Body),
+		WebhookDelivery: newWebhookDeliveryBody(delivery),
+		RequestBody:     api.Text(delivery.Body),
 		Attempts:        make([]api.WebhookAttempt, len(delivery.Attempts)),
 	}
 	for i, attempt := range delivery.Attempts {
@@ -59,7 +91,7 @@ func getDelivery(ctx context.Context, call *route.Call) (route.Reply, error) {
 			Response:        api.Text(attempt.Response),
 		}
 	}
-	return route.Reply{Body: body}, nil
+	return body
 }
 
 // optionalStatus returns nil if there was no response.

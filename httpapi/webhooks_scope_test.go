@@ -29,7 +29,7 @@ func serveCustomers(t *testing.T, db *dbtest.DB, topics ...string) *server {
 	webhooks.Topics = topics
 
 	withKeys := keys(t, customerKey+":acme:webhooks,"+anyCustomersKey+":*:webhooks,"+revealKey+":acme:reveal,"+
-		acmeAll+":acme"+allScopes+"+webhooks,"+acmeRead+":acme:read")
+		acmeAll+":acme"+allScopes+"+webhooks,"+acmeRead+":acme:read,"+operator+":acme:operate")
 	return serveOn(t, db, func(c *standalone.Config) {
 		client, err := notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{TenantWebhooks: webhooks, Schema: db.Schema, Logger: c.Logger}))
 		require.NoError(t, err)

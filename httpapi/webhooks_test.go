@@ -125,7 +125,7 @@ func TestImportOfAnEndpointCanBeRepeatedAndEchoesNoSecret(t *testing.T) {
 	require.NotContains(t, s.logs.String(), "private")
 }
 
-func TestDeliveryNeedsTheScopeRevealOrWebhooks(t *testing.T) {
+func TestOnlyTheWebhooksScopeReadsBodiesWithoutAnAuditEntry(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	s := serveCustomers(t, dbtest.New(t), "invoice.paid")
@@ -134,13 +134,15 @@ func TestDeliveryNeedsTheScopeRevealOrWebhooks(t *testing.T) {
 	require.NoError(t, err)
 
 	const path = "/crm/deliveries/" + nobodysID
-	for _, key := range []string{customerKey, revealKey, acmeAll} {
+	for _, key := range []string{customerKey, acmeAll} {
 		delivery := s.hook(t, key, "GET "+path, "")
 		require.Equal(t, `{"total": 1.50}`, delivery["requestBody"])
 		require.Equal(t, []any{}, delivery["attempts"])
 	}
 
-	s.get(t, hooksPath+path, bearer(acmeRead)...).requireProblem(t, http.StatusForbidden, "missing_scope")
+	for _, key := range []string{acmeRead, revealKey} {
+		s.get(t, hooksPath+path, bearer(key)...).requireProblem(t, http.StatusForbidden, "missing_scope")
+	}
 	s.get(t, hooksPath+"/crm/deliveries/7", bearer(customerKey)...).requireFault(t, "eventId")
 
 	s.relayWebhooks(t, notifyq.WebhookResponse{Status: http.StatusUnprocessableEntity, Body: []byte("total is too low")})
@@ -154,6 +156,26 @@ func TestDeliveryNeedsTheScopeRevealOrWebhooks(t *testing.T) {
 	attempt := s.hook(t, customerKey, "GET "+path, "")["attempts"].([]any)[0].(map[string]any)
 	require.EqualValues(t, http.StatusUnprocessableEntity, attempt["status"])
 	require.Equal(t, "total is too low", attempt["response"])
+
+	masked := s.get(t, hooksPath+path, bearer(operator)...).body
+	require.Contains(t, masked, `"status":422`)
+	require.NotContains(t, masked, "total")
+
+	const reason = `{"reason":"ticket 7"}`
+	s.post(t, hooksPath+path+"/reveal", `{"reason":" "}`, bearer(revealKey)...).requireFault(t, "reason")
+	s.post(t, hooksPath+path+"/reveal?tenant=other", reason, bearer(revealKey)...).requireFault(t, "tenant")
+	for _, key := range []string{acmeRead, customerKey} {
+		s.post(t, hooksPath+path+"/reveal", reason, bearer(key)...).requireProblem(t, http.StatusForbidden, "missing_scope")
+	}
+	for _, key := range []string{revealKey, operator} {
+		require.Regexp(t, `1\.50.*too low`, s.post(t, hooksPath+path+"/reveal", reason, bearer(key)...).body)
+	}
+
+	entries, _, err := s.client.AuditLog(t.Context(), notifyq.AuditParams{Action: "reveal_webhook"})
+	require.NoError(t, err)
+	require.Len(t, entries, 2)
+	require.Equal(t, "ticket 7", entries[0].Reason)
+	require.Equal(t, "event: "+nobodysID, entries[0].Details)
 }
 
 // relayWebhooks starts a worker whose requests to tenants' endpoints all get the response.

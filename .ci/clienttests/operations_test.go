@@ -228,7 +228,8 @@ func (c *caller) webhooks() {
 	c.run("get-webhook-endpoint rotate-webhook-secret test-webhook-endpoint")
 	c.path["EventId"] = c.member("eventId")
 	await(c.t, "the test has ended", func() bool { c.run("get-webhook-delivery"); return c.member("state") != "pending" })
-	c.run("list-webhook-deliveries disable-webhook-endpoint")
+	c.run("reveal-webhook-delivery list-webhook-deliveries disable-webhook-endpoint")
+	c.call("create-webhook-portal-link", "", "201")
 	c.job("parked", "", "SENT")
 	await(c.t, "a delivery is parked", func() bool { c.run("list-webhook-deliveries"); return c.member("state") == "parked" })
 	c.call("retry-event", "", "404") // the operator's endpoint accepts every event

@@ -31,13 +31,14 @@ func TestPortalIsOffUnlessConfigured(t *testing.T) {
 func TestPortalLinkNeedsTheScopeAndOneTenant(t *testing.T) {
 	t.Parallel()
 	const (
-		backend  = "backend-0123456789abcdef"
-		acme     = "of-acme-0123456789abcdef"
-		operator = "operate-0123456789abcdef"
-		body     = `{"actor":"u42"}`
-		link     = `"url":"https://hooks.example.com/x/portal/open#`
+		backend    = "backend-0123456789abcdef"
+		acme       = "of-acme-0123456789abcdef"
+		untenanted = "default-0123456789abcdef"
+		operator   = "operate-0123456789abcdef"
+		body       = `{"actor":"u42"}`
+		link       = `"url":"https://hooks.example.com/x/portal/open#`
 	)
-	keys := "API_KEYS=" + backend + ":*:webhooks," + acme + ":acme:webhooks," + operator + ":*:read+operate"
+	keys := "API_KEYS=" + backend + ":*:webhooks," + acme + ":acme:webhooks," + untenanted + "::webhooks," + operator + ":*:read+operate"
 	base := openNode(t, append(append(fast(dbtest.New(t)), portalSettings()...), keys)...)
 
 	for _, c := range []struct {
@@ -48,6 +49,7 @@ func TestPortalLinkNeedsTheScopeAndOneTenant(t *testing.T) {
 		{backend, "?tenant=acme", body, http.StatusCreated, link},
 		{acme, "", body, http.StatusCreated, link},
 		{acme, "?tenant=bolt", body, http.StatusBadRequest, "tenant"},
+		{untenanted, "?tenant=acme", body, http.StatusBadRequest, "tenant"},
 		{backend, "", body, http.StatusBadRequest, "tenant"},
 		{backend, "?tenant=*", body, http.StatusBadRequest, "tenant"},
 		{backend, "?tenant=acme", `{}`, http.StatusBadRequest, "actor"},

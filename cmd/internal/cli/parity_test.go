@@ -132,7 +132,7 @@ var operations = [][4]string{
 	{"WebhookEndpoints.RotateSecret", "POST /webhook-endpoints/{name}/rotate-secret", "webhooks rotate", "/webhooks/{name}/rotate"},
 	{"WebhookEndpoints.SendTest", "POST /webhook-endpoints/{name}/test", "webhooks test", "/webhooks/{name}/test"},
 	{"WebhookEndpoints.Deliveries", "GET /webhook-endpoints/{name}/deliveries", "webhooks deliveries", "/webhooks/{name}"},
-	{"WebhookEndpoints.Delivery", "GET /webhook-endpoints/{name}/deliveries/{eventId}", "webhooks delivery", "/webhooks/{name}"},
+	{"WebhookEndpoints.Delivery", "GET /webhook-endpoints/{name}/deliveries/{eventId}", "webhooks delivery", "/webhooks/{name}/deliveries/{event}"},
 	{"WebhookEndpoints.Replay", "POST /webhook-endpoints/{name}/replay", "webhooks replay", "/webhooks/{name}/replay"},
 	{"ListParked", "GET /events/parked", "events", "/receivers/events"},
 	{"ListBlocked", "GET /events/blocked", "events -blocked", "/receivers/blocked"},
@@ -162,6 +162,7 @@ var exceptions = [][4]string{
 	{"Outcomes", "", "", "/"},
 	{"TenantKeys", "POST /tenants/{tenant}/keys", "", ""},
 	{"TenantSenders", "PUT /tenants/{tenant}/senders", "senders", ""},
+	{"", "POST /webhook-endpoints/{name}/deliveries/{eventId}/reveal", "webhooks reveal", "/webhooks/{name}/deliveries/{event}/reveal"},
 	{"", "", "templates", ""}, // Go has templates.Set.Check
 }
 

@@ -94,6 +94,23 @@ func (c *webhookCall) delivery(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	return c.printDelivery(raw, &d)
+}
+
+func (c *webhookCall) revealDelivery(ctx context.Context) error {
+	if c.event == "" {
+		return usageError("reveal needs -event")
+	}
+
+	var d api.WebhookDeliveryDetails
+	raw, err := c.post(ctx, c.path("/deliveries/"+url.PathEscape(c.event)+"/reveal"), map[string]string{"reason": *c.reason}, &d)
+	if err != nil {
+		return err
+	}
+	return c.printDelivery(raw, &d)
+}
+
+func (c *webhookCall) printDelivery(raw []byte, d *api.WebhookDeliveryDetails) error {
 	if c.json {
 		return c.printJSON(raw)
 	}
@@ -109,8 +126,12 @@ func (c *webhookCall) delivery(ctx context.Context) error {
 	)
 
 	c.println("")
-	c.println("Request body:")
-	c.printQuoted(d.RequestBody)
+	if d.RequestBody == "" {
+		c.println("The request body and the responses are hidden. notifyq webhooks reveal shows them.")
+	} else {
+		c.println("Request body:")
+		c.printQuoted(string(d.RequestBody))
+	}
 
 	for _, attempt := range d.Attempts {
 		result := cmp.Or(formatHTTPStatus(attempt.Status), "no response")

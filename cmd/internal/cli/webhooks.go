@@ -16,16 +16,17 @@ import (
 func webhooksCommand() command {
 	return command{
 		name:    "webhooks",
-		args:    "[list | create|show|update|delete|enable|disable|rotate|test|deliveries|delivery|replay NAME]",
+		args:    "[list | create|show|update|delete|enable|disable|rotate|test|deliveries|delivery|reveal|replay NAME]",
 		summary: "list webhook endpoints, or manage a tenant's endpoint",
-		details: "create and rotate print the signing secret, which cannot be retrieved later. delivery shows an event's request\n" +
-			"body and attempts. replay resends past deliveries.\n" +
+		details: "create and rotate print the signing secret, which cannot be retrieved later. replay resends past deliveries.\n" +
+			"delivery shows an event's attempts. With the scope webhooks, it also shows the request body and the responses.\n" +
+			"reveal shows them to an operator, and records the access in the audit log.\n" +
 			"create with -secret-file keeps a receiver's existing secret. Repeating it changes nothing. It exits with 4 if the\n" +
 			"endpoint exists with other settings. A new URL needs -headers-file or -no-headers if the endpoint has headers.\n" +
 			"-events @application selects all of the application's topics. Without -events, or with *, a new endpoint gets all of\n" +
 			"notifyq's events and none of the application's. That is refused if the application offers only its own topics.",
 		example: "notifyq webhooks create crm -tenant acme -to https://example.com/hooks -reason onboarding",
-		access:  "the scope operate or webhooks. delivery also accepts reveal",
+		access:  "the scope operate or webhooks. reveal needs the scope reveal or operate",
 		prepare: func(flags *flag.FlagSet) runFunc {
 			c := &webhookCall{reason: bindReason(flags), query: url.Values{}}
 			flags.StringVar(&c.tenant, "tenant", "", "the `tenant` that owns the endpoint; defaults to the key's")
@@ -38,7 +39,7 @@ func webhooksCommand() command {
 			flags.BoolVar(&c.noHeaders, "no-headers", false, "update: remove the endpoint's headers")
 			flags.StringVar(&c.format, "body", "", "create: the `format` of the application's events: envelope or data; defaults to the server's")
 			flags.DurationVar(&c.overlap, "overlap", 24*time.Hour, "rotate: how long the replaced secret also signs")
-			flags.StringVar(&c.event, "event", "", "deliveries, delivery, replay: only the event with this `ID`")
+			flags.StringVar(&c.event, "event", "", "deliveries, delivery, reveal, replay: only the event with this `ID`")
 			flags.StringVar(&c.state, "state", "", "deliveries, replay: only this `state`: pending, published, parked or unpublished (pending and parked)")
 			bindTime(flags, &c.since, "since", "deliveries, replay: only events since this `time`, such as 2h")
 			bindTime(flags, &c.until, "until", "deliveries, replay: only events before this `time`")
@@ -91,6 +92,7 @@ func (c *webhookCall) run(ctx context.Context, flags *flag.FlagSet, args []strin
 		"test":       c.test,
 		"deliveries": c.deliveries,
 		"delivery":   c.delivery,
+		"reveal":     c.revealDelivery,
 		"replay":     c.replay,
 	}
 
@@ -159,7 +161,7 @@ func checkWebhookFlags(flags *flag.FlagSet, action string) error {
 		"body":         "create",
 		"headers-file": settings,
 		"no-headers":   "update",
-		"event":        "deliveries, delivery and replay",
+		"event":        "deliveries, delivery, reveal and replay",
 		"state":        filter,
 		"since":        filter,
 		"until":        filter,

@@ -112,6 +112,8 @@ func TestWebhooksImportsAnEndpointWithoutShowingItsSecrets(t *testing.T) {
 		{"show -o json", "", exitDone, `"headerNames":[]`},
 		{"delivery", "", exitUsage, "needs -event"},
 		{"delivery -event 019b0000-0000-7000-8000-000000000017", "", exitNotFound, "unknown"},
+		{"reveal", "", exitUsage, "needs -event"},
+		{"reveal -event 019b0000-0000-7000-8000-000000000017", "", exitNotFound, "unknown"},
 	} {
 		args := append(strings.Fields("webhooks "+step.line+" -tenant acme -reason r"), name)
 		got := l.call(t, Program{Args: args, Stdin: strings.NewReader(step.stdin)})

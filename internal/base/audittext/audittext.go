@@ -74,6 +74,7 @@ var actions = map[string]action{
 	"disable_webhook":       {text: "Webhook disabled"},
 	"test_webhook":          {text: "Webhook tested"},
 	"replay_webhook":        {text: "Webhook resent"},
+	"reveal_webhook":        {text: "Webhook body revealed"},
 	"rotate_webhook_secret": {text: "Webhook secret rotated"},
 }
 

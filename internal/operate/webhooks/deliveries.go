@@ -48,23 +48,33 @@ func checkRoomForTest(ctx context.Context, c *action.Client, q store.Querier, en
 
 // Delivery implements notifyq.WebhookEndpoints.Delivery.
 func Delivery(ctx context.Context, c *action.Client, name string, eventID uuid.UUID) (notifyqtype.WebhookDelivery, error) {
-	if eventID == uuid.Nil {
-		return notifyqtype.WebhookDelivery{}, action.Invalid("EventID", "is required")
-	}
-
-	endpoint, err := findEndpoint(ctx, c, c.Pool, name, false)
+	_, delivery, err := findDelivery(ctx, c, c.Pool, name, eventID)
 	if err != nil {
 		return notifyqtype.WebhookDelivery{}, action.DatabaseError("get delivery", err)
-	}
-
-	delivery, err := c.Store.Delivery(ctx, c.Pool, endpoint, eventID)
-	if err != nil {
-		return notifyqtype.WebhookDelivery{}, action.DatabaseError("get delivery", err)
-	}
-	if delivery == nil || slices.Contains(hiddenTopics(c), delivery.Topic) {
-		return notifyqtype.WebhookDelivery{}, notifyqtype.ErrNotFound
 	}
 	return *delivery, nil
+}
+
+func findDelivery(
+	ctx context.Context, c *action.Client, q store.Querier, name string, eventID uuid.UUID,
+) (*store.TenantEndpoint, *notifyqtype.WebhookDelivery, error) {
+	if eventID == uuid.Nil {
+		return nil, nil, action.Invalid("EventID", "is required")
+	}
+
+	endpoint, err := findEndpoint(ctx, c, q, name, false)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	delivery, err := c.Store.Delivery(ctx, q, endpoint, eventID)
+	if err != nil {
+		return nil, nil, err
+	}
+	if delivery == nil || slices.Contains(hiddenTopics(c), delivery.Topic) {
+		return nil, nil, notifyqtype.ErrNotFound
+	}
+	return endpoint, delivery, nil
 }
 
 // Deliveries implements notifyq.WebhookEndpoints.Deliveries.

@@ -19,17 +19,22 @@ type Door struct {
 
 // Find returns the presented key or an error from Ring.Find. It returns ErrNoKeys only if no key is required.
 func (d *Door) Find(ctx context.Context, presented string) (Key, error) {
-	key, known := Find(d.Keys, presented)
+	return d.FindHash(ctx, HashOf(presented))
+}
+
+// FindHash is like Find, for a key that was presented earlier.
+func (d *Door) FindHash(ctx context.Context, presented Hash) (Key, error) {
+	key, known := findHash(d.Keys, presented)
 	if known {
 		return key, nil
 	}
 
 	keyRequired := len(d.Keys) > 0 || !d.Keyless
-	if keyRequired && presented == "" {
+	if keyRequired && presented.isEmpty() {
 		return Key{}, ErrUnknownKey
 	}
 
-	key, err := d.Stored.Find(ctx, presented)
+	key, err := d.Stored.findHash(ctx, presented)
 	if keyRequired && errors.Is(err, ErrNoKeys) {
 		return Key{}, ErrUnknownKey
 	}

@@ -152,9 +152,19 @@ func parseScopes(text string) (map[Scope]bool, error) {
 	return scopes, nil
 }
 
+// Hash identifies a presented key without revealing it.
+type Hash [sha256.Size]byte
+
+// HashOf returns the hash of a presented key, which may be empty.
+func HashOf(presented string) Hash { return sha256.Sum256([]byte(presented)) }
+
+// isEmpty reports whether no key was presented.
+func (h Hash) isEmpty() bool { return h == HashOf("") }
+
 // Find looks up the presented key in constant time.
-func Find(keys []Key, presented string) (Key, bool) {
-	hash := sha256.Sum256([]byte(presented))
+func Find(keys []Key, presented string) (Key, bool) { return findHash(keys, HashOf(presented)) }
+
+func findHash(keys []Key, hash Hash) (Key, bool) {
 	found := -1
 	for i := range keys {
 		equal := subtle.ConstantTimeCompare(hash[:], keys[i].hash[:])

@@ -62,6 +62,10 @@ func NewRing(read func(ctx context.Context) (Known, error)) *Ring { return &Ring
 //
 // A request fails only because of a read that started after it arrived, since the database may have just come back.
 func (r *Ring) Find(ctx context.Context, presented string) (Key, error) {
+	return r.findHash(ctx, HashOf(presented))
+}
+
+func (r *Ring) findHash(ctx context.Context, presented Hash) (Key, error) {
 	if r == nil {
 		return Key{}, ErrNoKeys
 	}
@@ -75,7 +79,7 @@ func (r *Ring) Find(ctx context.Context, presented string) (Key, error) {
 	}
 
 	// The key may just have been created.
-	if presented != "" {
+	if !presented.isEmpty() {
 		known, err = r.load(ctx, refreshPause)
 		if key, ok := known.find(presented); ok {
 			return key, nil
@@ -100,7 +104,7 @@ func (r *Ring) Find(ctx context.Context, presented string) (Key, error) {
 		return Key{}, err
 	case !known.Ever:
 		return Key{}, ErrNoKeys
-	case presented != "" && err != nil:
+	case !presented.isEmpty() && err != nil:
 		return Key{}, err
 	default:
 		return Key{}, ErrUnknownKey
@@ -156,12 +160,12 @@ func (r *Ring) awaitRefreshAfter(ctx context.Context, n int) {
 	}
 }
 
-func (k *Known) find(presented string) (Key, bool) {
+func (k *Known) find(presented Hash) (Key, bool) {
 	if k == nil {
 		return Key{}, false
 	}
 
-	key, found := Find(k.Keys, presented)
+	key, found := findHash(k.Keys, presented)
 	expired := !key.expiresAt.IsZero() && !time.Now().Before(key.expiresAt)
 	if !found || expired {
 		return Key{}, false
@@ -170,8 +174,8 @@ func (k *Known) find(presented string) (Key, bool) {
 }
 
 // inconclusive reports whether stale keys that lack the presented one are not enough to answer the request.
-func (k *Known) inconclusive(presented string) bool {
-	return k == nil || (k.Ever && presented != "")
+func (k *Known) inconclusive(presented Hash) bool {
+	return k == nil || (k.Ever && !presented.isEmpty())
 }
 
 // load returns keys that are no older than maxAge. If the refresh fails, it returns the error and, for up to maxStaleAge, the

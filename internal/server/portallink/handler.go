@@ -12,6 +12,7 @@ import (
 	"github.com/notifyq/notifyq/console"
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/quota"
 	"github.com/notifyq/notifyq/internal/server/scheme"
@@ -38,6 +39,9 @@ type Config struct {
 
 	// Portal has the brand and the logger. New sets Customer and Origins.
 	Portal console.PortalOptions
+
+	// Keys has the API keys that are still valid.
+	Keys *auth.Door
 
 	// Used records the links that were opened.
 	Used *store.ConsoleSessions

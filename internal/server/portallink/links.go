@@ -16,7 +16,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
-	"encoding/json"
+	"encoding/json/v2"
 	"errors"
 	"time"
 
@@ -24,6 +24,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -48,14 +49,15 @@ type grant struct {
 	ID        uuid.UUID  `json:"i"` // a session keeps that of its link
 	Tenant    string     `json:"t"`
 	Actor     string     `json:"a"`
+	Key       auth.Hash  `json:"k"` // of the API key that asked for the link
 	IssuedAt  time.Time  `json:"s"`
 	ExpiresAt time.Time  `json:"e"`
 	Database  store.OIDs `json:"d"`
 }
 
-// NewLink returns a link to a tenant's portal. The audit log names the customer as "actor via key", so that a key cannot act under
-// another's name.
-func (h *Handler) NewLink(ctx context.Context, tenant, actor, key string) (link string, expiresAt time.Time, err error) {
+// NewLink returns a link to a tenant's portal. The link and its session end with the API key. The audit log names the customer as
+// "actor via keyName", so that a key cannot act under another's name.
+func (h *Handler) NewLink(ctx context.Context, tenant, actor, keyName string, key auth.Hash) (link string, expiresAt time.Time, err error) {
 	if err := cmp.Or(action.CheckLimitedTenant(tenant), action.CheckName("Actor", actor, MaxActorBytes)); err != nil {
 		return "", time.Time{}, err
 	}
@@ -76,7 +78,8 @@ func (h *Handler) NewLink(ctx context.Context, tenant, actor, key string) (link 
 	g := grant{
 		ID:        uuid.New(),
 		Tenant:    tenant,
-		Actor:     actor + " via " + key,
+		Actor:     actor + " via " + keyName,
+		Key:       key,
 		IssuedAt:  state.Now,
 		ExpiresAt: state.Now.Add(linkLifetime),
 		Database:  state.Database,
@@ -94,6 +97,10 @@ func (h *Handler) state(ctx context.Context, tenant string) (store.PortalState, 
 
 // check returns the database's time, or errInvalidGrant. After a purge, the tenant's name may belong to somebody else.
 func (h *Handler) check(ctx context.Context, g grant) (time.Time, error) {
+	if err := h.checkKey(ctx, g.Key); err != nil {
+		return time.Time{}, err
+	}
+
 	state, err := h.state(ctx, g.Tenant)
 	if err != nil {
 		return time.Time{}, err
@@ -104,6 +111,22 @@ func (h *Handler) check(ctx context.Context, g grant) (time.Time, error) {
 		return time.Time{}, errInvalidGrant
 	}
 	return state.Now, nil
+}
+
+// checkKey lets the operator end all sessions that a leaked key has made.
+func (h *Handler) checkKey(ctx context.Context, hash auth.Hash) error {
+	key, err := h.cfg.Keys.FindHash(ctx, hash)
+	switch {
+	case errors.Is(err, auth.ErrNoKeys): // the server requires none
+		return nil
+	case errors.Is(err, auth.ErrUnknownKey):
+		return errInvalidGrant
+	case err != nil:
+		return err
+	case !key.Allows(auth.ScopeWebhooks):
+		return errInvalidGrant
+	}
+	return nil
 }
 
 // use turns a link into a session, once.
@@ -130,7 +153,7 @@ func (h *Handler) use(ctx context.Context, link grant) (grant, error) {
 }
 
 func (h *Handler) seal(g grant, purpose string) string {
-	text, _ := json.Marshal(g) // fails only after the year 9999
+	text, _ := json.Marshal(g) // its texts are valid UTF-8
 	return base64.RawURLEncoding.EncodeToString(h.client.WebhookKeys.Seal(text, purpose+h.cfg.URL))
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/portallink"
 	"github.com/notifyq/notifyq/internal/server/quota"
 	"github.com/notifyq/notifyq/internal/store"
@@ -29,7 +30,10 @@ func TestMain(m *testing.M) {
 	dbtest.Main(m)
 }
 
-const publicURL = "https://hooks.example.com/portal"
+const (
+	publicURL  = "https://hooks.example.com/portal"
+	backendKey = "backend-0123456789abcdef"
+)
 
 type site struct {
 	*portallink.Handler
@@ -37,6 +41,7 @@ type site struct {
 	t      *testing.T
 	db     *dbtest.DB
 	client *notifyq.Client
+	keys   auth.Door
 	full   atomic.Pointer[string] // the tenant whose quota is used up
 }
 
@@ -47,6 +52,8 @@ func serve(t *testing.T, db *dbtest.DB, address string) *site {
 	webhooks.Topics = []string{"invoice.paid"}
 
 	s := &site{t: t, db: db}
+	s.setKeys(backendKey + ":*:webhooks")
+
 	var err error
 	s.client, err = notifyq.NewClient(db.Pool, dbtest.WithMargins(notifyq.ClientConfig{TenantWebhooks: webhooks, Schema: db.Schema, Logger: silent}))
 	require.NoError(t, err)
@@ -55,6 +62,7 @@ func serve(t *testing.T, db *dbtest.DB, address string) *site {
 		Client: s.client,
 		URL:    address,
 		Portal: console.PortalOptions{Name: "Tracker", URL: "https://app.example.com/settings", Logger: silent},
+		Keys:   &s.keys,
 		Used:   store.NewConsoleSessions(db.Pool, db.Schema),
 		Share: func(w http.ResponseWriter, r *http.Request, key string, next http.Handler) error {
 			if full := s.full.Load(); full != nil && strings.HasSuffix(key, *full) {
@@ -68,6 +76,13 @@ func serve(t *testing.T, db *dbtest.DB, address string) *site {
 	return s
 }
 
+func (s *site) setKeys(setting string) {
+	s.t.Helper()
+	keys, err := auth.ParseKeys(setting)
+	require.NoError(s.t, err)
+	s.keys.Keys = keys
+}
+
 func (s *site) exec(sql string, args ...any) {
 	s.t.Helper()
 	_, err := s.db.Pool.Exec(s.t.Context(), strings.ReplaceAll(sql, "@", s.db.Schema+"."), args...)
@@ -76,7 +91,7 @@ func (s *site) exec(sql string, args ...any) {
 
 func (s *site) token(tenant string) string {
 	s.t.Helper()
-	link, _, err := s.NewLink(s.t.Context(), tenant, "u42", "backend")
+	link, _, err := s.NewLink(s.t.Context(), tenant, "u42", "backend", auth.HashOf(backendKey))
 	require.NoError(s.t, err)
 	_, token, _ := strings.Cut(link, "/portal/open#")
 	return token
@@ -150,6 +165,23 @@ func TestLinkAndSessionExpire(t *testing.T) {
 	require.Contains(t, s.send("/webhooks?account=acme", s.Age(cookie, time.Hour), url.Values{}).Body.String(), "Nothing was changed")
 }
 
+func TestLinksAndSessionsEndWithTheirKey(t *testing.T) {
+	t.Parallel()
+	s := serve(t, dbtest.New(t), publicURL)
+	token := s.token("acme")
+	cookie := s.open(s.token("acme"))
+
+	for _, keys := range []string{"", "another-0123456789abcdef:*:webhooks", backendKey + ":*:read"} {
+		s.setKeys(keys)
+		require.Empty(t, s.open(token), keys)
+		require.False(t, s.admits(cookie), keys)
+	}
+
+	s.setKeys("")
+	s.keys.Keyless = true
+	require.True(t, s.admits(cookie), "-dev needs no key")
+}
+
 func TestCopysLinkDoesNotOpenTheOriginal(t *testing.T) {
 	t.Parallel()
 	original := serve(t, dbtest.New(t), publicURL)
@@ -177,7 +209,7 @@ func TestPurgeOrMoveEndsLinksAndSessions(t *testing.T) {
 
 	s.exec(`insert into @tenant_purges (tenant, actor, started_at) values ('acme', '', now())`)
 	requireClosed()
-	_, _, err := s.NewLink(t.Context(), "acme", "u42", "backend")
+	_, _, err := s.NewLink(t.Context(), "acme", "u42", "backend", auth.HashOf(backendKey))
 	require.ErrorIs(t, err, notifyq.ErrTenantPurging)
 
 	s.exec(`update @tenant_purges set finished_at = now()`)
@@ -190,7 +222,7 @@ func TestPurgeOrMoveEndsLinksAndSessions(t *testing.T) {
 	require.NoError(t, s.client.Limits().Set(t.Context(), "acme", notifyq.TenantLimits{Backlog: 1}, notifyq.Operation{}))
 	s.exec(`update @tenant_limits set moved_at = now()`)
 	requireClosed()
-	_, _, err = s.NewLink(t.Context(), "acme", "u42", "backend")
+	_, _, err = s.NewLink(t.Context(), "acme", "u42", "backend", auth.HashOf(backendKey))
 	require.ErrorIs(t, err, notifyq.ErrTenantMoved)
 }
 

@@ -233,6 +233,9 @@ type Call struct {
 	// caller for all tenants names with the parameter tenant. See sibling.ForCustomer.
 	IsCustomer bool
 
+	// ReadsWebhookBodies means that the caller has the webhooks scope. Others must reveal a delivery, which is audited.
+	ReadsWebhookBodies bool
+
 	// ListsUsers means that the caller has the read and users scopes.
 	ListsUsers bool
 

@@ -29,7 +29,7 @@ type portalLinkBody struct {
 
 // addPortal mounts the portal under one wildcard route, like the console. The route for its links is outside that path, so that a
 // proxy can expose the portal alone.
-func (h *Handler) addPortal() error {
+func (h *Handler) addPortal(keys *auth.Door) error {
 	if h.cfg.Portal == nil {
 		h.Disable("The portal is off. The operator must set PORTAL_APP_URL.", portalLinkRoute(nil))
 		return nil
@@ -37,6 +37,7 @@ func (h *Handler) addPortal() error {
 
 	cfg := *h.cfg.Portal
 	cfg.Client = h.cfg.Client
+	cfg.Keys = keys
 	cfg.Share = h.ServePage
 	portal, err := portallink.New(cfg)
 	if err != nil {
@@ -67,8 +68,9 @@ func portalLinkRoute(portal *portallink.Handler) route.Route {
 			Method:      http.MethodPost,
 			Path:        "/webhook-portal-links",
 			Summary:     "Create a link to the portal",
-			Description: "The link works once, within five minutes. It lets a person manage one tenant's webhook endpoints for an hour.",
-			Tags:        []string{"webhooks"},
+			Description: "The link works once, within five minutes. It lets a person manage one tenant's webhook endpoints for an hour, " +
+				"or until this key is revoked.",
+			Tags: []string{"webhooks"},
 		},
 		Scope:     auth.ScopeWebhooks,
 		Query:     []route.Parameter{route.Text("tenant", "The customer's tenant. Required unless the key has one")},
@@ -92,7 +94,7 @@ func createPortalLink(ctx context.Context, call *route.Call, portal *portallink.
 		return route.Reply{}, err
 	}
 
-	link, expiresAt, err := portal.NewLink(ctx, tenant, body.Actor, call.Actor)
+	link, expiresAt, err := portal.NewLink(ctx, tenant, body.Actor, call.Actor, auth.HashOf(auth.Presented(call.Request)))
 	if err != nil {
 		return route.Reply{}, err
 	}

@@ -38,7 +38,7 @@ type Config struct {
 	// Console stores the console's sessions. Nil disables /console.
 	Console *store.ConsoleSessions
 
-	// Portal serves /portal and its links. Nil disables them. New sets its Client and Share.
+	// Portal serves /portal and its links. Nil disables them. New sets its Client, Keys and Share.
 	Portal *portallink.Config
 
 	// Health serves /health, /livez and /readyz. Nil disables them.
@@ -104,7 +104,7 @@ func New(cfg Config) (*Handler, error) {
 	h.addMountedRoutes()
 	h.addUnsubscribe()
 
-	if err := h.addPortal(); err != nil {
+	if err := h.addPortal(keys); err != nil {
 		return nil, err
 	}
 
