@@ -119,8 +119,16 @@ func (a webhookAttempt) Result() string {
 	return strings.TrimSpace(strconv.Itoa(a.Status) + " " + http.StatusText(a.Status))
 }
 
-// Explained reports whether the status says all that the error does.
-func (a webhookAttempt) Explained() bool { return a.Status >= http.StatusBadRequest }
+// Explanation returns what the status does not say about a failure.
+func (a webhookAttempt) Explanation() string {
+	switch {
+	case a.Status >= http.StatusBadRequest:
+		return ""
+	case a.Status >= http.StatusMultipleChoices:
+		return "Redirects are not followed. Change the endpoint's URL to the final one."
+	}
+	return a.Error
+}
 
 // Took returns the duration.
 func (a webhookAttempt) Took() string { return formatNumber(int(a.Duration/time.Millisecond)) + " ms" }

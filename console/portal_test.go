@@ -237,7 +237,8 @@ func TestPortalErrorsAreWrittenForCustomers(t *testing.T) {
 	require.Contains(t, b.get(delivery), ">422<")
 
 	b.exec(`update @webhook_deliveries set last_error = $1, attempts = $2`,
-		store.SecretUnreadable, []string{"0 1 0\nthe worker has crashed", "0 2 5\nnot_sent: webhook: no connection\n"})
+		store.SecretUnreadable, []string{"0 1 0\nthe worker has crashed", "0 2 5\nnot_sent: webhook: no connection\n", "301 3 5\nrejected: 301\nMoved"})
+	require.Contains(t, b.get(delivery), "Redirects are not followed")
 	require.Contains(t, b.get(delivery), ">no connection<")
 	require.Contains(t, b.get(delivery), "could not be prepared")
 

@@ -73,10 +73,18 @@ func (a *apiHandler) authorize(call *route.Call, r *http.Request, rt *route.Rout
 	}
 
 	if identity.isCustomer(rt) {
-		call.IsCustomer = true
-		call.Client = sibling.ForCustomer(call.Client, cmp.Or(r.URL.Query().Get("tenant"), identity.Tenant))
+		return restrictToCustomer(call, r.URL.Query().Get("tenant"))
+	}
+	return nil
+}
+
+// restrictToCustomer makes a caller for all tenants name one. After a failed lookup, its customers would share the default tenant.
+func restrictToCustomer(call *route.Call, named string) error {
+	if call.AllTenants && (named == "" || named == "*") {
+		return invalidRequest("tenant", "must name one tenant")
 	}
 
+	call.Client = sibling.ForCustomer(call.Client, cmp.Or(named, call.Tenant))
 	return nil
 }
 

@@ -178,8 +178,14 @@ func TestWebhooksScopeForAllTenantsActsAsOneCustomer(t *testing.T) {
 	s.hook(t, anyCustomersKey, "POST ?tenant=acme", `{"name":"crm","url":"https://example.test/a","events":["invoice.paid"]}`)
 	require.Equal(t, []string{"crm"}, column(s.hook(t, anyCustomersKey, "GET ?tenant=acme", ""), "name"))
 
-	require.Empty(t, s.hook(t, anyCustomersKey, "GET", "")["items"])
-	s.get(t, hooksPath+"?allTenants=true", key...).requireProblem(t, http.StatusForbidden, "missing_scope")
-	s.post(t, hooksPath+"/operators/enable", "", key...).requireProblem(t, http.StatusNotFound, "not_found")
+	for _, query := range []string{"", "?tenant=", "?tenant=*"} {
+		s.get(t, hooksPath+query, key...).requireFault(t, "tenant")
+		s.post(t, hooksPath+query, `{"name":"crm","url":"https://example.test/a","events":["invoice.paid"]}`, key...).requireFault(t, "tenant")
+		s.post(t, hooksPath+"/operators/enable"+query, "", key...).requireFault(t, "tenant")
+	}
+
+	s.get(t, hooksPath+"?allTenants=true", key...).requireFault(t, "tenant")
+	s.get(t, hooksPath+"?allTenants=true&tenant=acme", key...).requireFault(t, "allTenants")
+	s.post(t, hooksPath+"/operators/enable?tenant=acme", "", key...).requireProblem(t, http.StatusNotFound, "not_found")
 	require.Equal(t, 1, s.missing(t, "operators"))
 }

@@ -315,11 +315,14 @@ func TestCrawlReachesOnlyHerOwnWebhooks(t *testing.T) {
 			}
 		}
 	}
+	t.Logf("crawled %d pages", len(seen))
 	require.Contains(t, all.String(), "her own", "the crawl must reach her delivery's body")
 
 	for _, path := range []string{"/webhooks/canary/delete?account=acme", "/webhooks/canary-erp/delete?account=acme&tenant=bolt"} {
 		s.send(path, cookie, url.Values{})
 	}
+	reveal := s.send("/webhooks/crm/deliveries/"+mailEvent+"/reveal?account=acme", cookie, url.Values{"reason": {"curious"}})
+	require.Equal(t, http.StatusNotFound, reveal.Code)
 	s.send("/webhooks/crm/disable?account=acme&tenant=bolt", cookie, url.Values{})
 
 	entries, _, err := s.client.AuditLog(t.Context(), notifyq.AuditParams{Actor: "u42 via backend"})

@@ -46,7 +46,8 @@ type Route struct {
 	// Also lists further scopes that the caller needs.
 	Also []auth.Scope
 
-	// ForCustomers also admits a caller that has the webhooks scope instead of Scope; see Call.IsCustomer.
+	// ForCustomers also admits a caller that has the webhooks scope instead of Scope. Call.Client is then a customer's view of one
+	// tenant; see sibling.ForCustomer.
 	ForCustomers bool
 
 	// AllTenants rejects callers that are restricted to a tenant.
@@ -228,10 +229,6 @@ type Call struct {
 
 	// ActsForTenants means that the caller has the tenants scope.
 	ActsForTenants bool
-
-	// IsCustomer means that only the webhooks scope has admitted the caller. Client is then a customer's view of one tenant, which a
-	// caller for all tenants names with the parameter tenant. See sibling.ForCustomer.
-	IsCustomer bool
 
 	// ReadsWebhookBodies means that the caller has the webhooks scope. Others must reveal a delivery, which is audited.
 	ReadsWebhookBodies bool
