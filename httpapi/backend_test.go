@@ -213,7 +213,7 @@ func TestEveryChangeOfAMovedTenantHasADocumentedProblem(t *testing.T) {
 	require.NoError(t, s.db.Divide(t.Context(), "..", "tenant = 'acme'"))
 
 	// A batch has the problem in its items.
-	others := []string{"search-notifications", "search-suppressions", "reveal-notification", "schedule-notifications"}
+	others := []string{"search-notifications", "search-suppressions", "reveal-notification", "reveal-webhook-delivery", "schedule-notifications"}
 	parameters := strings.NewReplacer("{tenant}", "acme", "{id}", uuid.NewString(), "{channel}", "EMAIL", "{name}", "x", "{category}", "x", "{group}", "x")
 
 	refused := 0

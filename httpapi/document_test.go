@@ -156,7 +156,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 	for path, operations := range s.document(t).Paths {
 		for method, op := range operations {
 			for kind, content := range op.RequestBody.Content {
-				if kind == "text/csv" || strings.Contains(path, "{id}") {
+				if kind == "text/csv" || strings.Contains(path, "{id}") || strings.Contains(path, "{eventId}") {
 					continue
 				}
 				tried++

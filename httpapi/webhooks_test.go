@@ -63,12 +63,12 @@ func TestInvalidWebhookRequestNamesItsField(t *testing.T) {
 		{"url", "", `{"name":"a","url":"` + s.url + `"}`},
 		{"url", "", `{"name":"a","url":"https://u:p@example.test","headers":{"Authorization":"x"}}`},
 		{"secret", "", `{"name":"a","url":"https://example.test","secret":""}`},
-		{"secret", "", `{"name":"a","url":"https://example.test","secret":"private "}`},
-		{"headers", "", `{"name":"a","url":"https://example.test","headers":["private"]}`},
-		{"headers", "", `{"name":"a","url":"https://example.test","headers":{"private":null}}`},
-		{"headers", "", `{"name":"a","url":"https://example.test","headers":{"Bearer private":"x"}}`},
-		{"headers", "", `{"name":"a","url":"https://example.test","headers":{"X-Key":"private\n"}}`},
-		{"headers", "", `{"name":"a","url":"https://example.test","headers":{"Content-Type":"private"}}`},
+		{"secret", "", `{"name":"a","url":"https://example.test","secret":"canary "}`},
+		{"headers", "", `{"name":"a","url":"https://example.test","headers":["canary"]}`},
+		{"headers", "", `{"name":"a","url":"https://example.test","headers":{"canary":null}}`},
+		{"headers", "", `{"name":"a","url":"https://example.test","headers":{"Bearer canary":"x"}}`},
+		{"headers", "", `{"name":"a","url":"https://example.test","headers":{"X-Key":"canary\n"}}`},
+		{"headers", "", `{"name":"a","url":"https://example.test","headers":{"Content-Type":"canary"}}`},
 		{"body", "", `{"name":"a","url":"https://example.test","body":"xml"}`},
 		{"url", "", `{"name":"a","url":"https://example.test/a "}`},
 		{"events", "", `{"events":"notification.sent"}`},
@@ -83,7 +83,7 @@ func TestInvalidWebhookRequestNamesItsField(t *testing.T) {
 	} {
 		response := s.post(t, hooksPath+c[1], c[2])
 		response.requireFault(t, c[0])
-		require.NotContains(t, response.body, "private")
+		require.NotContains(t, response.body, "canary")
 	}
 }
 

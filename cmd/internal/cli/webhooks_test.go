@@ -61,7 +61,8 @@ func TestWebhooksListsAndResendsTheApplicationsEvents(t *testing.T) {
 
 	require.Contains(t, l.ok(t, args("replay crm -event "+id)...), "1 event queued")
 	require.Regexp(t, id+` +invoice\.paid +pending`, l.ok(t, args("deliveries crm")...))
-	require.Contains(t, l.ok(t, args("delivery crm -event "+id)...), `"data":{}`)
+	require.Contains(t, l.ok(t, args("reveal crm -event "+id)...), `"data":{}`)
+	require.Contains(t, l.ok(t, args("delivery crm -event "+id)...), "are hidden")
 
 	for _, state := range []string{"pending", "unpublished"} {
 		require.Contains(t, l.ok(t, args("replay crm -state "+state)...), "1 event queued")
