@@ -31,5 +31,7 @@ func (s *Store) queueRestartCorrected(b *pgx.Batch, failed []EventFailed) {
 			targets = append(targets, f.Target)
 		}
 	}
-	b.Queue(s.sql(restartCorrectedSQL), uuids(ids), endpoints, targets)
+	if len(ids) > 0 {
+		b.Queue(s.sql(restartCorrectedSQL), uuids(ids), endpoints, targets)
+	}
 }
