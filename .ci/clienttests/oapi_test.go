@@ -7,8 +7,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"testing"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"example.test/clients/oapi"
 )
@@ -38,7 +37,7 @@ func TestOapiSendsTemplatedMailAndReportsIt(t *testing.T) {
 		check(t, err)
 		return job.JSON200.Status == "SENT"
 	})
-	requireMail(t, id, "oapi-codegen was mentioned")
+	requireMail(t, id.String(), "oapi-codegen was mentioned")
 
 	var reports oapi.GenericReports
 	check(t, reports.FromGenericReport(oapi.GenericReport{Kind: "delivered", JobId: &id}))
@@ -48,7 +47,7 @@ func TestOapiSendsTemplatedMailAndReportsIt(t *testing.T) {
 }
 
 func TestOapiReadsErrors(t *testing.T) {
-	missing, err := newOapi(t, apiKey).GetNotificationWithResponse(t.Context(), uuid.New())
+	missing, err := newOapi(t, apiKey).GetNotificationWithResponse(t.Context(), [16]byte(uuid.New()))
 	check(t, err)
 	require(t, missing.ApplicationproblemJSON404.Code == "not_found", "got %s", missing.Body)
 

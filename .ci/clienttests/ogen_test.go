@@ -7,8 +7,7 @@ import (
 	"context"
 	"strings"
 	"testing"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"example.test/clients/ogen"
 )
@@ -60,7 +59,7 @@ func TestOgenSendsTemplatedMail(t *testing.T) {
 		response, err := client.GetNotification(t.Context(), ogen.GetNotificationParams{ID: job.ID})
 		return as[ogen.GetNotificationOKHeaders](t, response, err).Response.Status == ogen.JobStatusSENT
 	})
-	requireMail(t, job.ID, "ogen was mentioned")
+	requireMail(t, job.ID.String(), "ogen was mentioned")
 }
 
 func TestOgenReadsErrors(t *testing.T) {
@@ -113,7 +112,7 @@ func TestOgenReadsMetricsAsJSON(t *testing.T) {
 	await(t, "the server has a sample", func() bool {
 		response, err := client.GetMetrics(t.Context(), ogen.GetMetricsParams{Accept: []string{"application/json"}})
 		check(t, err)
-		_, ok := response.(*ogen.MetricsSummary)
+		_, ok := response.(*ogen.MetricsSummaryHeaders)
 		return ok
 	})
 }

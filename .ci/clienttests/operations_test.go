@@ -12,8 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"example.test/clients/ogen"
 )
@@ -43,7 +42,7 @@ func newCaller(t *testing.T) *caller {
 	c := &caller{
 		t: t, credentials: credentials{key: apiKey, report: reportToken}, operations: map[string]operation{}, called: map[string]bool{},
 		path: map[string]string{
-			"ID": uuid.NewString(), "Category": "mention", "Channel": "EMAIL", "Group": "may", "Name": "mention", "Provider": "ses",
+			"ID": uuid.New().String(), "Category": "mention", "Channel": "EMAIL", "Group": "may", "Name": "mention", "Provider": "ses",
 			"Tenant": "acme", "Topic": "order.paid", "User": "u1",
 		},
 	}
@@ -167,6 +166,7 @@ func TestOgenDecodesEveryOperation(t *testing.T) {
 	c.jobs()
 	c.redrives()
 	c.webhooks()
+	c.portalLink()
 	c.users()
 	c.settings()
 	c.run(lists)
@@ -191,7 +191,7 @@ func (c *caller) jobs() {
 	c.call("receive-generic-reports", `[{"kind": "complained", "channel": "EMAIL", "address": "angry@example.com"}]`, "200")
 	c.call("receive-report-mail", "From: ann@example.com\r\nSubject: Out of office\r\n\r\nBack soon.\r\n", "200")
 	c.call("cancel-notification", "", "409")
-	c.call("replay-history", `{"eventId":"`+uuid.NewString()+`","jobId":"`+c.path["ID"]+`","status":"SENT","attemptCount":1,"timestamp":"2026-01-02T03:04:05Z"}`, "200")
+	c.call("replay-history", `{"eventId":"`+uuid.New().String()+`","jobId":"`+c.path["ID"]+`","status":"SENT","attemptCount":1,"timestamp":"2026-01-02T03:04:05Z"}`, "200")
 	c.job("angry", "", "CANCELLED")
 	c.job("digested", `, "digest": {"windowSeconds": 600}`, "PENDING")
 	c.job("secret", later+`, "sensitive": true, "fallback": {"channel": "SMS", "recipient": "+14155550123", "payload": {"text": "Hi"}}`, "PENDING")
@@ -229,7 +229,6 @@ func (c *caller) webhooks() {
 	c.path["EventId"] = c.member("eventId")
 	await(c.t, "the test has ended", func() bool { c.run("get-webhook-delivery"); return c.member("state") != "pending" })
 	c.run("reveal-webhook-delivery list-webhook-deliveries disable-webhook-endpoint")
-	c.call("create-webhook-portal-link", "", "201")
 	c.job("parked", "", "SENT")
 	await(c.t, "a delivery is parked", func() bool { c.run("list-webhook-deliveries"); return c.member("state") == "parked" })
 	c.call("retry-event", "", "404") // the operator's endpoint accepts every event
@@ -239,6 +238,15 @@ func (c *caller) webhooks() {
 	c.run(`list-webhook-endpoints get-status retry-events
 		enable-webhook-endpoint {}
 		replay-webhook-deliveries update-webhook-endpoint delete-webhook-endpoint`)
+}
+
+// portalLink needs an optional parameter, which call never sets.
+func (c *caller) portalLink() {
+	c.called["create-webhook-portal-link"] = true
+	params := ogen.CreateWebhookPortalLinkParams{Tenant: ogen.NewOptString("acme")}
+	_, err := c.client.CreateWebhookPortalLink(c.t.Context(), &ogen.PortalLinkRequest{Actor: "u1"}, params)
+	check(c.t, err)
+	require(c.t, strings.Contains(c.member("url"), "/portal/open#"), "no link: %d %s", c.status, c.body)
 }
 
 func (c *caller) users() {

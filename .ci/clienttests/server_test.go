@@ -9,8 +9,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/google/uuid"
 )
 
 var base, apiKey, reportToken = os.Getenv("NOTIFYQ_URL"), os.Getenv("NOTIFYQ_API_KEY"), os.Getenv("REPORTS_TOKEN")
@@ -38,9 +36,9 @@ func await(t *testing.T, what string, done func() bool) {
 }
 
 // requireMail checks what the mock provider received for a job.
-func requireMail(t *testing.T, job uuid.UUID, subject string) {
+func requireMail(t *testing.T, job, subject string) {
 	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, base+"/inbox?id="+job.String(), nil)
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, base+"/inbox?id="+job, nil)
 	check(t, err)
 	r.Header.Set("Authorization", "Bearer "+apiKey)
 	response, err := http.DefaultClient.Do(r)

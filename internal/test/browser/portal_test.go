@@ -182,6 +182,7 @@ func TestCustomerServesHerselfInThePortal(t *testing.T) {
 	_, err := p.db.Pool.Exec(t.Context(), "select "+p.db.Schema+`.send_webhook('acme', 'invoice.paid', '{"invoice":17}')`)
 	require.NoError(t, err)
 	c.confirm("/enable")
+	c.do(chromedp.Click(`.actions details:has(.settings) summary`))
 	c.inspect("endpoint")
 	c.do(loads(chromedp.Click(`#deliveries th a`)))
 	c.sees(`{"invoice":17}`)
@@ -191,6 +192,8 @@ func TestCustomerServesHerselfInThePortal(t *testing.T) {
 	endpoint := got(t, c.tab, chromedp.Evaluate[string](`location.href`))
 	c.confirm("/rotate")
 	c.sees("whsec_")
+	c.do(loads(chromedp.Click(`main .button`)), loads(chromedp.Click(`.crumb a`)))
+	c.inspect("list")
 
 	// The first request after another site's link has no cookie.
 	c.do(chromedp.Navigate(otherSite+"/?deep="+url.QueryEscape(endpoint)), chromedp.Click(`#deep`), chromedp.WaitVisible(`#deliveries`))
