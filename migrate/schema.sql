@@ -284,6 +284,7 @@ CREATE INDEX notice_requests_key ON notice_requests (tenant, idempotency_key, (u
 CREATE INDEX notice_requests_lists ON notice_requests (idempotency_key, tenant, created_at) WHERE cardinality(user_ids) > 1;
 CREATE INDEX notice_requests_new_ids ON notice_requests USING gin ((ARRAY[tenant]), jsonb_path_query_array(new_users, '$[*]."id"'::jsonpath)) WITH (fastupdate=off) WHERE new_users IS NOT NULL;
 CREATE INDEX notice_requests_new_users ON notice_requests (tenant, id) WHERE num_nulls(new_users) = 0;
+CREATE INDEX notice_requests_opt_outs ON notice_requests USING gin ((ARRAY[tenant]), jsonb_path_query_array(COALESCE(new_users, '[]'::jsonb), '$[*]?(@."preferences"[*]."enabled" == false)."id"'::jsonpath)) WITH (fastupdate=off) WHERE COALESCE(new_users, '[]'::jsonb) @> '[{"preferences": [{"enabled": false}]}]'::jsonb;
 CREATE INDEX notice_requests_postponed ON notice_requests (next_attempt_at) WHERE ended_at IS NULL AND postponed;
 CREATE INDEX notice_requests_replayed ON notice_requests (idempotency_key, tenant) WHERE replayed_events <> '{}'::text[];
 CREATE INDEX notice_requests_tried ON notice_requests (created_at) WHERE ended_at IS NULL AND last_error IS NOT NULL;

@@ -157,9 +157,8 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	c.tokenKeys = tokenKeys
 
 	added := core.Users{
-		Directory:         directory{c},
-		KeepSignUpOptOuts: c.keepSignUpOptOuts,
-		PlainTemplates:    plainTemplates,
+		Directory:      directory{c},
+		PlainTemplates: plainTemplates,
 	}
 	if cfg.Templates != nil {
 		c.templates = core.Of(cfg.Templates)

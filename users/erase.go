@@ -15,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/warn"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/operate/erase"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
@@ -102,7 +103,17 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 		return notifyq.Erased{}, invalid("tx", "cannot be used to erase a user, which takes several transactions")
 	}
 
-	if err := c.keepSignUpOptOuts(ctx, c.tenant, []string{id}, nil); err != nil {
+	// Only her first valid sign-up gives her addresses. Unless she is stored, her opt-outs are kept for those of all her sign-ups.
+	if c.replayedAt.IsZero() {
+		if _, err := c.storeSignUp(ctx, id); err != nil {
+			return notifyq.Erased{}, err
+		}
+	}
+
+	err = c.atomically(ctx, "erase user", func(q store.Querier) error {
+		return erase.KeepOptOuts(ctx, core.Of(c.queueWith(action.Options{})), q, erase.SignUps{Tenant: &c.tenant, User: id})
+	})
+	if err != nil {
 		return notifyq.Erased{}, err
 	}
 
@@ -115,7 +126,7 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 	var ref string
 	err = c.atomically(ctx, "erase user", func(q store.Querier) (err error) {
 		// Requests come first, because a worker could store the user from one meanwhile.
-		if err := c.store.EraseRequestedUser(ctx, q, c.tenant, id, c.replayedAt); err != nil {
+		if err := c.store.EraseRequestedUser(ctx, q, c.tenant, id, c.replayedAt, false); err != nil {
 			return err
 		}
 

@@ -51,6 +51,7 @@ type fanOut struct {
 	essential  bool
 	policyZone string                // for inbox items
 	chosen     map[uuid.UUID]choices // by ref
+	waiting    *waitingOptOuts       // set by the unit's first query; see sharedLock
 	knownUsers map[string]*addressee
 	toNotify   []*addressee // those who have not had the notice, in the order of their IDs
 	blocked    []string     // the users for whom its key was retracted before they had it; they are not in knownUsers
@@ -208,6 +209,7 @@ func (f *fanOut) expand(ctx context.Context) error {
 	if err := f.loadChoices(ctx); err != nil {
 		return err
 	}
+	f.addWaitingOptOuts()
 	if err := f.exemptLoginCode(ctx); err != nil {
 		return err
 	}
@@ -506,6 +508,13 @@ func (f *fanOut) loadChoices(ctx context.Context) error {
 
 	maps.Copy(f.chosen, chosen)
 	return nil
+}
+
+func (f *fanOut) addWaitingOptOuts() {
+	for _, user := range f.toNotify {
+		optOuts := (*f.waiting)[store.UserKey{Tenant: f.client.tenant, ID: user.ID}]
+		f.chosen[user.ref] = f.chosen[user.ref].withWaiting(optOuts, f.notice.Category, f.category)
+	}
 }
 
 // dropUnselectedContacts hides the contacts that Notice.Channels does not select.

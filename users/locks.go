@@ -17,6 +17,9 @@ import (
 const (
 	sharedLockSQL = `@lock_notices($1::text[], false)::text`
 
+	// The lock's own text is empty. Citus needs the search in a statement without tables, and database/sql has no other before the audience.
+	notifyLockSQL = `concat(` + sharedLockSQL + `, @find_waiting_opt_outs(array[$2::text], $3::text[]))`
+
 	exclusiveLockSQL = `
 select @lock_notices(array[$1::text], true)::text, statement_timestamp(),
        current_setting('transaction_isolation') in ('repeatable read', 'serializable')`
@@ -38,9 +41,9 @@ func (c *Client) lockNames(n *Notice) []string {
 	return names
 }
 
-// sharedLock waits for the open transactions that have retracted the notice.
-func (c *Client) sharedLock(n *Notice) *store.Lock {
-	return &store.Lock{SQL: c.qualify(sharedLockSQL), Args: []any{c.lockNames(n)}}
+// sharedLock waits for the open transactions that have retracted the notice. It also reads the waiting opt-outs of its users.
+func (c *Client) sharedLock(n *Notice, waiting *waitingOptOuts) *store.Lock {
+	return &store.Lock{SQL: c.qualify(notifyLockSQL), Args: []any{c.lockNames(n), c.tenant, distinct(n.To)}, Result: waiting}
 }
 
 // lockExclusively waits for the open transactions that have sent or retracted the notices. oldSnapshot means that q may not see

@@ -192,6 +192,7 @@ type origin struct {
 func (c *Client) storeNotice(ctx context.Context, notice *Notice, from origin) (*fanOut, error) {
 	// Each attempt starts afresh, and keeps only the role's privilege and the reasons why earlier ones failed.
 	f := &fanOut{}
+	var waiting waitingOptOuts
 	attempt := func(unit *store.Unit) error {
 		f = &fanOut{
 			client:           c,
@@ -204,6 +205,7 @@ func (c *Client) storeNotice(ctx context.Context, notice *Notice, from origin) (
 			seesRequests:     f.seesRequests,
 			signUpsStored:    f.signUpsStored,
 			signUpErr:        f.signUpErr,
+			waiting:          &waiting,
 			origin:           from,
 			outdated:         from.outdated,
 		}
@@ -211,7 +213,7 @@ func (c *Client) storeNotice(ctx context.Context, notice *Notice, from origin) (
 	}
 
 	for {
-		err := c.inUnit(ctx, "notify", c.sharedLock(notice), attempt)
+		err := c.inUnit(ctx, "notify", c.sharedLock(notice, &waiting), attempt)
 		if errors.Is(err, errSignUps) {
 			if err := f.storeSignUps(ctx); err != nil {
 				return nil, err

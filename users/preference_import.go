@@ -46,8 +46,7 @@ on conflict (tenant, ref, category, channel) do update
        reset_at = case when not excluded.enabled then p.reset_at end, ` + keepCategoryOffSQL + `
  where case when excluded.enabled then p.enabled and ` + isResetSQL + `
             else p.enabled or ` + isResetSQL + ` or excluded.category_off_at is not null end
-   and ($2::boolean or not (p.enabled and p.changed_at > 'epoch' or ` + isResetSQL + `
-                            and (nullif(greatest(p.source_at, p.changed_at), 'epoch') < $3::text::timestamptz) is not true))
+   and ($2::boolean or (` + store.OutranksUntilSQL + ` >= $3::text::timestamptz) is not true)
 returning 1`
 
 // importPreferences stores the choices of rows[i] for the locked user refs[i]. With override, an opt-out replaces her own opt-in.

@@ -97,6 +97,33 @@ func TestCallsDoNotReadUnrelatedRequests(t *testing.T) {
 	check("analyzed")
 }
 
+func TestNotifyDoesNotReadSignUpsWithoutItsUsersOptOuts(t *testing.T) {
+	t.Parallel()
+	s := newGrowingSite(t, Via{Channel: Inbox})
+	exec := func(sql string, args ...any) {
+		_, err := s.db.Fixture(s.ctx, s.qualify(sql), args...)
+		require.NoError(t, err)
+	}
+	pages := func() int {
+		return s.pagesRead("@notice_requests", func(c *Client) {
+			_, err := c.Notify(s.ctx, headlineFor("unrequested", "ann"))
+			require.NoError(t, err)
+		})
+	}
+
+	// The connections cache the plans for an empty table.
+	exec(`analyze @notice_requests`)
+	pages()
+
+	exec(unrelatedRequestsSQL, 3000)
+	exec(`update @notice_requests set new_users = jsonb_build_array('{"id": "ann"}'::jsonb,
+		jsonb_build_object('id', 'not ' || idempotency_key, 'preferences', '[{"category": "*", "channel": "INBOX", "enabled": false}]'::jsonb))`)
+	require.Less(t, pages(), 25, "analyzed when empty")
+
+	exec(`analyze @notice_requests`)
+	require.Less(t, pages(), 25, "analyzed")
+}
+
 func TestRepeatedSignUpIsReadOnce(t *testing.T) {
 	t.Parallel()
 	s := newGrowingSite(t, Via{Channel: Inbox})

@@ -69,7 +69,7 @@ type comparedSignUp struct {
 type signUpEntry struct {
 	users.User
 	invalid bool
-	late    bool // she was already stored, so her preferences wait for a worker
+	late    bool // she was already stored, so her opt-ins and her list of preferences wait for a worker
 }
 
 func newComparison(t *testing.T, seed uint64) *comparison {
@@ -210,7 +210,9 @@ func (c *comparison) signUp() {
 	c.waiting = append(c.waiting, s)
 
 	for _, e := range s.entries {
-		if !e.late {
+		if e.late {
+			c.importBehindChoices(e.ID, e.validOptOuts())
+		} else {
 			c.signUpWithPut(e)
 		}
 	}
@@ -360,7 +362,21 @@ func (c *comparison) compareUser(id string) {
 }
 
 func (c *comparison) comparePreferences(id string) {
-	same(c, "preferences "+id, func(a *app) ([]users.Preference, error) { return a.Preferences(c.t.Context(), id) })
+	same(c, "preferences "+id, func(a *app) ([]users.Preference, error) {
+		list, err := a.Preferences(c.t.Context(), id)
+		return c.unlessLate(id, list), err
+	})
+}
+
+// unlessLate returns nil while a user's list of preferences lacks an opt-out that already stops her messages.
+func (c *comparison) unlessLate(id string, list []users.Preference) []users.Preference {
+	optsOutLate := func(e signUpEntry) bool { return e.ID == id && e.late && len(e.validOptOuts()) > 0 }
+	for _, s := range c.waiting {
+		if slices.ContainsFunc(s.entries, optsOutLate) {
+			return nil
+		}
+	}
+	return list
 }
 
 func (c *comparison) compareTiming(id string) {
@@ -416,7 +432,11 @@ func (c *comparison) markRead(id string) {
 func (c *comparison) choose(id string) {
 	p := c.drawPreference()
 	name := fmt.Sprintf("choose %s: %s %s %t", id, p.Category, p.Channel, p.Enabled)
-	if same(c, name, func(a *app) ([]users.Preference, error) { return a.SetPreferences(c.t.Context(), id, p) }) {
+	set := func(a *app) ([]users.Preference, error) {
+		list, err := a.SetPreferences(c.t.Context(), id, p)
+		return c.unlessLate(id, list), err
+	}
+	if same(c, name, set) {
 		c.chosen[id] = append(c.chosen[id], p)
 	}
 }

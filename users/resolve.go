@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
@@ -223,6 +224,7 @@ type resolution struct {
 	zone          string
 	address       string // where the job may move
 	mayHaveChosen bool
+	waiting       []store.SignUpOptOut
 }
 
 func (r resolution) isUnknown() bool { return r.ref == uuid.Nil }
@@ -241,7 +243,7 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 			}
 		}
 
-		found, categories, err := h.findUsers(ctx, q, targets)
+		found, categories, err := h.findUsers(ctx, targets)
 		if err != nil {
 			return err
 		}
@@ -264,7 +266,8 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 
 		for i, target := range targets {
 			category := categories[target.Category]
-			applying := chosen[found[i].ref].without(suppression.Exemption{LoginCode: target.LoginCode})
+			all := chosen[found[i].ref].withWaiting(found[i].waiting, target.Category, category)
+			applying := all.without(suppression.Exemption{LoginCode: target.LoginCode})
 			allowed := target.Essential || applying.allow(target.Category, category.viaFor(target.Channel), target.Channel)
 			c.applyResolution(target, &found[i], allowed)
 		}
@@ -274,8 +277,8 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 }
 
 // findUsers is readResolutions, and first stores the users who have only signed up.
-func (h *hooks) findUsers(ctx context.Context, q store.Querier, targets []*notifyq.Target) ([]resolution, map[string]Category, error) {
-	found, categories, err := h.readResolutions(ctx, q, targets)
+func (h *hooks) findUsers(ctx context.Context, targets []*notifyq.Target) ([]resolution, map[string]Category, error) {
+	found, categories, err := h.readResolutions(ctx, targets)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -291,7 +294,7 @@ func (h *hooks) findUsers(ctx context.Context, q store.Querier, targets []*notif
 		return found, categories, nil
 	}
 
-	found, categories, err = h.readResolutions(ctx, q, targets)
+	found, categories, err = h.readResolutions(ctx, targets)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -335,12 +338,9 @@ func (c *Client) applyQuietHours(
 
 // readResolutions returns a resolution for each target, and the targets' categories. It reads the categories again,
 // because a stale cache would let a job pass in a new opt-in category.
-func (h *hooks) readResolutions(
-	ctx context.Context,
-	q store.Querier,
-	targets []*notifyq.Target,
-) ([]resolution, map[string]Category, error) {
+func (h *hooks) readResolutions(ctx context.Context, targets []*notifyq.Target) ([]resolution, map[string]Category, error) {
 	var rows columns
+	var tenants, ids []string // of the targets that an opt-out can stop
 	sql := resolveUsersSQL
 	asked := map[string]bool{"": true}
 	for _, target := range targets {
@@ -349,6 +349,11 @@ func (h *hooks) readResolutions(
 			sql = resolveSQL
 			declared = h.declaredName(target.Category)
 			asked[target.Category] = true
+		}
+
+		if !target.Essential {
+			tenants = append(tenants, target.Tenant)
+			ids = append(ids, target.User)
 		}
 
 		canonical := h.client.base.SuppressionAddress(target.Channel, target.Recipient)
@@ -364,8 +369,11 @@ func (h *hooks) readResolutions(
 	var address, definition pgtype.Text
 	fields := []any{&definition, &position, &ref, &resolved.secret, &resolved.erasing, &resolved.zone, &address, &resolved.mayHaveChosen}
 
-	err := h.client.query(ctx, q, sql, rows.args(), fields, func() error {
+	var waiting waitingOptOuts
+	collect := func() error {
+		target := targets[position-1]
 		if ref.Valid {
+			resolved.waiting = waiting[store.UserKey{Tenant: target.Tenant, ID: target.User}]
 			resolved.ref = ref.Bytes
 			resolved.current = !address.Valid
 			resolved.address = address.String
@@ -377,9 +385,21 @@ func (h *hooks) readResolutions(
 			if err := json.Unmarshal([]byte(definition.String), &category); err != nil {
 				return err
 			}
-			categories[targets[position-1].Category] = category
+			categories[target.Category] = category
 		}
 		return nil
+	}
+
+	c := h.client
+	err := c.store.ReadBatch(ctx, c.pool, func(b *pgx.Batch) {
+		if ids != nil {
+			b.Queue(c.qualify(waitingOptOutsSQL), distinct(tenants), distinct(ids)).QueryRow(func(row pgx.Row) error { return row.Scan(&waiting) })
+		}
+
+		b.Queue(c.qualify(sql), rows.args()...).Query(func(rows pgx.Rows) error {
+			_, err := pgx.ForEachRow(rows, fields, collect)
+			return err
+		})
 	})
 	if err != nil {
 		return nil, nil, err

@@ -8,7 +8,8 @@ package users
 //   - A user who is invalid, or above her tenant's cap, stays unknown.
 //   - Requests are locked before users, as in an erasure. A call that has locked users rolls back before it stores sign-ups.
 //
-// This file decides when sign-ups are stored, and signup_store.go stores them.
+// This file decides when sign-ups are stored, and signup_store.go stores them. signup_waiting.go applies a stored user's opt-outs
+// until a worker has imported them.
 
 import (
 	"context"

@@ -35,8 +35,7 @@ type signUp struct {
 	row     *userRow     // without preferences
 	imports []Preference // after importsErr, only the valid opt-outs
 
-	givenAddresses map[string]*string
-	writtenAt      time.Time // of its request; zero from findSignUps, whose users have no choices yet
+	writtenAt time.Time // of its request; zero from findSignUps, whose users have no choices yet
 
 	profileErr error
 	importsErr error
@@ -48,7 +47,7 @@ func (s *signUp) err() error { return cmp.Or(s.profileErr, s.row.err, s.importsE
 func (r *requestReader) readSignUp(ctx context.Context, field string, entry []byte) (*signUp, error) {
 	requested, decodeErr := decodeColumn[requestedUser](field, entry)
 	user := &User{ID: requested.ID, Name: requested.Name, Locale: requested.Locale, TimeZone: requested.TimeZone}
-	s := &signUp{row: &userRow{User: user, field: field + "."}, givenAddresses: requested.Addresses}
+	s := &signUp{row: &userRow{User: user, field: field + "."}}
 
 	s.profileErr = cmp.Or(decodeErr, r.readProfile(ctx, s.row, requested.Addresses))
 	s.imports, s.importsErr = r.readImports(ctx, s.row.field, requested.Preferences)

@@ -24,6 +24,8 @@ const (
 	noNews = `{"category": "news", "channel": "EMAIL", "enabled": false}`
 	noMail = `{"category": "*", "channel": "EMAIL", "enabled": false}`
 	inAcme = `"tenant": "acme"`
+
+	noNewsAtAll = `{"category": "news", "channel": "*", "enabled": false}`
 )
 
 // entry returns an element of newUsers.
@@ -184,7 +186,7 @@ func TestOptOutOfASignUpHoldsWhoeverStoresTheUser(t *testing.T) {
 			t.Parallel()
 			a := newApp(t, users.Via{Channel: email})
 
-			for _, optOut := range []string{noNews, noMail, `{"category": "news", "channel": "*", "enabled": false}`} {
+			for _, optOut := range []string{noNews, noMail, noNewsAtAll} {
 				store(a, optOut)
 				require.Equal(t, []string{"ann"}, a.notify(news("newsletter", "ann")).Unreached, optOut)
 				require.Equal(t, 1, a.count("users"))
@@ -204,7 +206,7 @@ func TestSignUpNeverReversesTheUsersOwnChoice(t *testing.T) {
 		{noNews, "news", "EMAIL"},
 		{noMail, "news", "EMAIL"},
 		{noMail, "*", "EMAIL"},
-		{`{"category": "news", "channel": "*", "enabled": false}`, "news", "*"},
+		{noNewsAtAll, "news", "*"},
 	} {
 		id := fmt.Sprint("u", i)
 		signUp := newUsers(entry(id, id+"@example.com", c.optOut))
@@ -530,7 +532,7 @@ func TestSignUpTurnsOffACategoryWhoseChannelIsOff(t *testing.T) {
 	a := newApp(t, users.Via{Channel: email})
 	a.put(person("ann", home))
 	a.prefer("ann", email, false)
-	a.signUp(newUsers(entry("ann", home, `{"category": "news", "channel": "*", "enabled": false}`)))
+	a.signUp(newUsers(entry("ann", home, noNewsAtAll)))
 	a.run(0)
 
 	a.release(users.Via{Channel: email}, users.Via{Channel: sms})
@@ -551,7 +553,7 @@ func TestUnrelatedOptInDoesNotBackdateAnOptOut(t *testing.T) {
 func TestQueuesOperationsKeepTheOptOutOfAWaitingSignUp(t *testing.T) {
 	t.Parallel()
 	erase := func(p notifyq.EraseParams) func(*app) error {
-		return func(root *app) error { return second(root.queue.Erase(root.t.Context(), p)) }
+		return func(root *app) error { return second(root.queueWithoutUsers().Erase(root.t.Context(), p)) }
 	}
 
 	for name, operate := range map[string]func(root *app) error{
@@ -559,7 +561,7 @@ func TestQueuesOperationsKeepTheOptOutOfAWaitingSignUp(t *testing.T) {
 		"erase user":      erase(notifyq.EraseParams{Tenant: "acme", User: "ann"}),
 		"purge": func(root *app) error {
 			for range 2 {
-				require.NoError(root.t, second(root.queue.PurgeTenant(root.t.Context(), "acme", op)))
+				require.NoError(root.t, second(root.queueWithoutUsers().PurgeTenant(root.t.Context(), "acme", op)))
 			}
 
 			root.run(time.Minute)
@@ -583,6 +585,9 @@ func TestQueuesOperationsKeepTheOptOutOfAWaitingSignUp(t *testing.T) {
 				a.signUp(inAcme, newUsers(entry("ann", address, noNews)))
 
 				require.NoError(t, operate(root))
+				if stored && name == "erase user" { // she stays stored, so her opt-out still waits for a worker
+					a.run(0)
+				}
 				require.Empty(t, a.reached(home))
 			})
 		}
@@ -591,7 +596,7 @@ func TestQueuesOperationsKeepTheOptOutOfAWaitingSignUp(t *testing.T) {
 
 func TestSignUpDoesNotUndoTheRemovalOfItsOptOut(t *testing.T) {
 	t.Parallel()
-	for _, optOut := range []string{noNews, noMail, `{"category": "news", "channel": "*", "enabled": false}`} {
+	for _, optOut := range []string{noNews, noMail, noNewsAtAll} {
 		a := newApp(t, users.Via{Channel: email})
 		a.signUp(newUsers(entry("ann", home, optOut)))
 		require.NoError(t, second(a.Get(t.Context(), "ann")))
@@ -678,7 +683,7 @@ func TestPutImportsAnOptInAfterTheRemovalOfAnOptOut(t *testing.T) {
 
 func TestRemovalOfAnOptOutDoesNotOutrankALaterSignUp(t *testing.T) {
 	t.Parallel()
-	for _, optOut := range []string{noNews, noMail, `{"category": "news", "channel": "*", "enabled": false}`} {
+	for _, optOut := range []string{noNews, noMail, noNewsAtAll} {
 		a := newApp(t, users.Via{Channel: email})
 		a.signUp(newUsers(entry("ann", home, optOut)))
 		a.run(0)

@@ -253,7 +253,6 @@ select c.relname, array(select a.attname from pg_attribute a where a.attrelid = 
 				// Their callers allow bitmap scans, for a GIN index.
 				ginCondition, usesGIN := map[string]string{
 					"users.requestedAddressesSQL": ".*tenant.*new_users",
-					"users.usersOptOutEntriesSQL": ".*tenant.*new_users",
 					"users.signUpTenantsSQL":      ".*new_users",
 				}[name]
 				_, err = q.Exec(ctx, "select set_config('enable_bitmapscan', $1::boolean::text, true)", usesGIN)
@@ -273,10 +272,7 @@ select c.relname, array(select a.attname from pg_attribute a where a.attrelid = 
 
 				for _, scan := range plan.Scans() {
 					column := first[scan.Index]
-					switch name {
-					case "users.hasManyNoticesSQL": // it reads a fixed number of the tenant's entries
-						column = "tenant"
-					case "users.tenantOptOutEntriesSQL": // a purge needs all of the tenant's sign-ups
+					if name == "users.hasManyNoticesSQL" { // it reads a fixed number of the tenant's entries
 						column = "tenant"
 					}
 

@@ -17,10 +17,6 @@ type Users struct {
 	// Directory is also a person.Directory, for the console.
 	Directory Restorer
 
-	// KeepSignUpOptOuts preserves the opt-outs that users have only in requests of notify_json, before an erasure or a purge.
-	// Nil ids select all users of the tenant. matches selects the addresses that leave the requests, and nil selects all.
-	KeepSignUpOptOuts func(ctx context.Context, tenant string, ids []string, matches func(address string) bool) error
-
 	// Templates renders messages for Reveal, and MissingFiles serves the health report. Both are nil without templates.
 	Templates    Templates
 	MissingFiles func(context.Context) ([]MissingFile, error)

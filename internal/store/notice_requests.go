@@ -342,8 +342,11 @@ var (
 	eraseRequestedUserSQL = register(`
 with mine as materialized (
     select r.id, array_remove(r.user_ids, $2::text) as user_ids,
-           (select jsonb_agg(u.value order by u.n) from jsonb_array_elements(r.new_users) with ordinality u (value, n)
-             where u.value ->> 'id' <> $2::text) as new_users
+           (select jsonb_agg(case when u.value ->> 'id' <> $2::text then u.value
+                                  else jsonb_build_object('id', $2::text, 'preferences', u.value -> 'preferences') end order by u.n)
+              from jsonb_array_elements(r.new_users) with ordinality u (value, n)
+             where u.value ->> 'id' <> $2::text
+                or $4::boolean and jsonb_contains(u.value, '{"preferences": [{"enabled": false}]}')) as new_users
       from @notice_requests r
      where r.tenant = $1 and coalesce(r.created_at < $3::timestamptz, true)
        and ($2::text = any(r.user_ids) or exists (select from jsonb_array_elements(r.new_users) u where u.value ->> 'id' = $2::text))
@@ -380,9 +383,10 @@ select r.id, r.tenant, u.value ->> 'id', a.key, a.value
  where a.value <> '' and coalesce(r.created_at < $2::timestamptz, true)`)
 }
 
-// EraseRequestedUser removes a user from a tenant's requests. Unless before is zero, newer ones remain.
-func (s *Store) EraseRequestedUser(ctx context.Context, tx Querier, tenant, user string, before time.Time) error {
-	_, err := tx.Exec(ctx, s.sql(eraseRequestedUserSQL), tenant, user, optionalTime(before))
+// EraseRequestedUser removes a user from a tenant's requests. Unless before is zero, newer ones remain. If she stays
+// stored, an entry with an opt-out keeps her ID and preferences, which a worker has yet to import.
+func (s *Store) EraseRequestedUser(ctx context.Context, tx Querier, tenant, user string, before time.Time, staysStored bool) error {
+	_, err := tx.Exec(ctx, s.sql(eraseRequestedUserSQL), tenant, user, optionalTime(before), staysStored)
 	return err
 }
 

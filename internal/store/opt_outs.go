@@ -43,8 +43,13 @@ case when p.whole then p.at is not null and not exists (
                     and ` + otherCoversContactSQL + `) offset 0)
      else not p.enabled and not ` + IsResetSQL + ` and ` + coversContactSQL + ` end`
 
-// An opt-out covers the user's current addresses and devices, and the past addresses that nobody has now. The ID starts with
-// the user's ref, by which it is found again. The source has each preference p twice: for its channel, and for its whole category.
+// An opt-out covers the user's current addresses and devices, and the past addresses that nobody has now.
+const isCoveredContactSQL = `(k.removed_at is null or not k.device and not exists (
+               select from @user_contacts o
+                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))`
+
+// The ID starts with the user's ref, by which it is found again. The source has each preference p twice: for its channel, and for its
+// whole category.
 const optOutsTemplate = `
 select * from (
     select x.id, p.ref, p.tenant, k.channel, k.canonical, k.device, p.category,
@@ -59,9 +64,7 @@ select * from (
                         and ` + otherCoversContactSQL + `) as later
         offset 0) x
      where $1::text[] is not null and ` + appliesSQL + ` and p.category <> all(x.later)
-       and (k.removed_at is null or not k.device and not exists (
-               select from @user_contacts o
-                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))
+       and ` + isCoveredContactSQL + `
        and coalesce(p.tenant = $2::text, true) and $3::text in ('', k.channel) and $4::text in ('', p.category)
        and p.at >= $5::timestamptz and (p.at, x.id) < ($6::timestamptz, $7::uuid)
      order by p.at desc fetch first ($8::bigint) rows with ties

@@ -3821,8 +3821,11 @@ update "notifyq".notice_requests r
 -- name: store.eraseRequestedUserSQL
 with mine as materialized (
     select r.id, array_remove(r.user_ids, $2::text) as user_ids,
-           (select jsonb_agg(u.value order by u.n) from jsonb_array_elements(r.new_users) with ordinality u (value, n)
-             where u.value ->> 'id' <> $2::text) as new_users
+           (select jsonb_agg(case when u.value ->> 'id' <> $2::text then u.value
+                                  else jsonb_build_object('id', $2::text, 'preferences', u.value -> 'preferences') end order by u.n)
+              from jsonb_array_elements(r.new_users) with ordinality u (value, n)
+             where u.value ->> 'id' <> $2::text
+                or $4::boolean and jsonb_contains(u.value, '{"preferences": [{"enabled": false}]}')) as new_users
       from "notifyq".notice_requests r
      where r.tenant = $1 and coalesce(r.created_at < $3::timestamptz, true)
        and ($2::text = any(r.user_ids) or exists (select from jsonb_array_elements(r.new_users) u where u.value ->> 'id' = $2::text))
@@ -7304,6 +7307,39 @@ case when p.whole then p.at is not null and not exists (
        and p.at >= $5::timestamptz and (p.at, x.id) < ($6::timestamptz, $7::uuid)
      order by p.at desc fetch first ($8::bigint) rows with ties
 ) e order by e.changed_at desc, e.id desc limit $8::bigint;
+
+-- name: store.optingOutUsersSQL
+select e.tenant, e.id,
+       (select jsonb_agg(o.value || jsonb_build_object('writtenAt', x.value -> 'at'))
+          from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> '{entry,preferences}', 'null')) o
+         where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
+                   select lower(c.name collate "C") from "notifyq".user_categories c order by c.name))))::text,
+       case when u.ref is null
+            then (select jsonb_agg(jsonb_build_object('channel', a.key, 'address', a.value))
+                    from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> '{entry,addresses}', 'null')) a
+                   where a.value <> '')
+            else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address))
+                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (
+               select from "notifyq".user_contacts o
+                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)))
+       end::text,
+       (select jsonb_agg(jsonb_build_object('category', p.category, 'channel', p.channel, 'until', w.until))
+          from "notifyq".user_preferences p, lateral (select 
+case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
+     when ((p.reset_at >= p.changed_at) is true) then coalesce(nullif(greatest(p.source_at, p.changed_at), 'epoch'), timestamptz '9999-12-31Z') end) w (until)
+         where p.tenant = e.tenant and p.ref = u.ref and w.until is not null)::text
+  from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(jsonb_build_object('entry', d.entry, 'at', d.at)) as entries
+          from (select r.tenant, u.value as entry, max(r.created_at) as at
+                  from (select r.tenant, r.created_at, r.new_users from "notifyq".notice_requests r
+                         where $1::text is null and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
+                       jsonb_array_elements(r.new_users) u
+                 where $2::text in ('', u.value ->> 'id')
+                 group by r.tenant, u.value) d
+         where not exists (select from "notifyq".tenant_purges p where p.tenant = d.tenant and p.started_at >= d.at offset 0)
+         group by 1, 2
+        having bool_or(jsonb_contains(d.entry, '{"preferences": [{"enabled": false}]}'))) e
+  left join lateral (select u.ref from "notifyq".users u where u.tenant = e.tenant and u.id = e.id and not u.erasing offset 0) u on true
+ where not exists (select from "notifyq".tenant_limits l where l.tenant = e.tenant and num_nonnulls(l.moved_at) = 1 offset 0);
 
 -- name: store.orderInUseSQL
 select coalesce((select e.order_key from "notifyq".outbox_events e where e.order_key is not null and e.published_at is null
@@ -11518,6 +11554,39 @@ select l.tenant, l.rate, coalesce(l.budgets, l.quotas)::text, l.backlog,
        case when l.backlog_reserve < l.backlog then l.backlog_reserve else 0 end, l.weight, l.horizon_us, l.paused_at, l.updated_at,
        l.options::text from "notifyq".tenant_limits l where l.tenant = any($1::text[]);
 
+-- name: store.tenantOptingOutUsersSQL
+select e.tenant, e.id,
+       (select jsonb_agg(o.value || jsonb_build_object('writtenAt', x.value -> 'at'))
+          from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> '{entry,preferences}', 'null')) o
+         where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
+                   select lower(c.name collate "C") from "notifyq".user_categories c order by c.name))))::text,
+       case when u.ref is null
+            then (select jsonb_agg(jsonb_build_object('channel', a.key, 'address', a.value))
+                    from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> '{entry,addresses}', 'null')) a
+                   where a.value <> '')
+            else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address))
+                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (
+               select from "notifyq".user_contacts o
+                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)))
+       end::text,
+       (select jsonb_agg(jsonb_build_object('category', p.category, 'channel', p.channel, 'until', w.until))
+          from "notifyq".user_preferences p, lateral (select 
+case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
+     when ((p.reset_at >= p.changed_at) is true) then coalesce(nullif(greatest(p.source_at, p.changed_at), 'epoch'), timestamptz '9999-12-31Z') end) w (until)
+         where p.tenant = e.tenant and p.ref = u.ref and w.until is not null)::text
+  from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(jsonb_build_object('entry', d.entry, 'at', d.at)) as entries
+          from (select r.tenant, u.value as entry, max(r.created_at) as at
+                  from (select r.tenant, r.created_at, r.new_users from "notifyq".notice_requests r
+                         where r.tenant = $1::text and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
+                       jsonb_array_elements(r.new_users) u
+                 where $2::text in ('', u.value ->> 'id')
+                 group by r.tenant, u.value) d
+         where not exists (select from "notifyq".tenant_purges p where p.tenant = d.tenant and p.started_at >= d.at offset 0)
+         group by 1, 2
+        having bool_or(jsonb_contains(d.entry, '{"preferences": [{"enabled": false}]}'))) e
+  left join lateral (select u.ref from "notifyq".users u where u.tenant = e.tenant and u.id = e.id and not u.erasing offset 0) u on true
+ where not exists (select from "notifyq".tenant_limits l where l.tenant = e.tenant and num_nonnulls(l.moved_at) = 1 offset 0);
+
 -- name: store.tenantPausedSinceSQL
 select true from "notifyq".operations o
  where o.tenant = any(array[$1::text]) and isfinite(o.at) and o.id > $2 and o.what in ('pause_tenant', 'resume_tenant')
@@ -12246,8 +12315,9 @@ on conflict (tenant, ref, category, channel) do update
        category_off_source = coalesce(excluded.category_off_source, p.category_off_source)
  where case when excluded.enabled then p.enabled and ((p.reset_at >= p.changed_at) is true)
             else p.enabled or ((p.reset_at >= p.changed_at) is true) or excluded.category_off_at is not null end
-   and ($2::boolean or not (p.enabled and p.changed_at > 'epoch' or ((p.reset_at >= p.changed_at) is true)
-                            and (nullif(greatest(p.source_at, p.changed_at), 'epoch') < $3::text::timestamptz) is not true))
+   and ($2::boolean or (
+case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
+     when ((p.reset_at >= p.changed_at) is true) then coalesce(nullif(greatest(p.source_at, p.changed_at), 'epoch'), timestamptz '9999-12-31Z') end >= $3::text::timestamptz) is not true)
 returning 1;
 
 -- name: users.inFlightSQL
@@ -12500,6 +12570,19 @@ select n.id from "notifyq".user_notices n where n.tenant = $1 and n.ref = (selec
 
 -- name: users.noticesOfUserKeySQL
 select n.id from "notifyq".user_notices n where n.tenant = $1 and n.ref = (select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $3::text) and n.key = $2::text;
+
+-- name: users.notifyLockSQL
+select concat("notifyq".lock_notices($1::text[], false)::text, "notifyq".find_waiting_opt_outs(array[$2::text], $3::text[]));
+
+-- name: users.notifyLockSQL with database/sql
+select current_setting('server_encoding'), current_setting('client_encoding'),
+       current_setting('transaction_isolation') in ('repeatable read', 'serializable'), concat("notifyq".lock_notices($1::text[], false)::text, "notifyq".find_waiting_opt_outs(array[$2::text], $3::text[])), num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+       set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('datestyle', 'ISO', true), set_config('bytea_output', 'hex', true), set_config('array_nulls', 'on', true))
+  from set_config('notifyq.kept', concat_ws('|', current_setting('enable_seqscan'), current_setting('enable_bitmapscan'),
+       current_setting('enable_hashjoin'), current_setting('enable_mergejoin'), current_setting('jit'), current_setting('enable_sort'),
+       current_setting('enable_incremental_sort'), current_setting('plan_cache_mode'), current_setting('datestyle'),
+       current_setting('bytea_output'), current_setting('array_nulls'), current_setting('notifyq.kept', true)), true);
 
 -- name: users.obsoleteNoticesSQL
 select x.job::uuid, n.read_at, n.retracted_at from unnest($1::text[], $2::text[], $3::text[], $4::text[]) x (job, tenant, id, key)
@@ -12876,19 +12959,6 @@ insert into "notifyq".user_categories (name, definition) values ($1, $2::text::j
 -- name: users.setSourceSQL
 update "notifyq".suppressions s set source = $2 where s.id = any($1::text[]::uuid[]);
 
--- name: users.sharedLockSQL
-select "notifyq".lock_notices($1::text[], false)::text;
-
--- name: users.sharedLockSQL with database/sql
-select current_setting('server_encoding'), current_setting('client_encoding'),
-       current_setting('transaction_isolation') in ('repeatable read', 'serializable'), "notifyq".lock_notices($1::text[], false)::text, num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
-       set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('datestyle', 'ISO', true), set_config('bytea_output', 'hex', true), set_config('array_nulls', 'on', true))
-  from set_config('notifyq.kept', concat_ws('|', current_setting('enable_seqscan'), current_setting('enable_bitmapscan'),
-       current_setting('enable_hashjoin'), current_setting('enable_mergejoin'), current_setting('jit'), current_setting('enable_sort'),
-       current_setting('enable_incremental_sort'), current_setting('plan_cache_mode'), current_setting('datestyle'),
-       current_setting('bytea_output'), current_setting('array_nulls'), current_setting('notifyq.kept', true)), true);
-
 -- name: users.showItemsSQL
 with due as materialized (
     select n.*, x.allowed = 'true' as allowed, nullif(x.id, '')::uuid as new_id, nullif(x.resumed_at, '')::timestamptz as resumed_at
@@ -12988,14 +13058,6 @@ select k.channel, k.canonical, k.address, k.device, k.removed_at is not null fro
            select from "notifyq".user_contacts o
             where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.ref <> k.ref offset 0));
 
--- name: users.tenantOptOutEntriesSQL
-select e.id, e.entry, e.at from (
-    select u.value ->> 'id' as id, u.value::text as entry, min(r.created_at) as first_at, max(r.created_at) as at,
-           bool_or(jsonb_contains(u.value, '{"preferences": [{"enabled": false}]}')) over (partition by u.value ->> 'id') as opts_out
-      from "notifyq".notice_requests r, jsonb_array_elements(r.new_users) u
-     where r.tenant = $1::text and num_nulls(r.new_users) = 0
-     group by u.value) e where e.opts_out order by e.first_at, e.entry;
-
 -- name: users.tenantUsersSQL
 select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing from "notifyq".users u where u.tenant = $1 and u.id > $2 order by u.id limit $3;
 
@@ -13071,15 +13133,6 @@ select u.id, u.name, u.locale, u.time_zone, array(select concat_ws(chr(9), c.cha
 -- name: users.userUngroupedSQL
 select true from "notifyq".user_notices n where n.ref = $1::uuid and n.content is not null and num_nulls(n.group_name) = 1 limit 1;
 
--- name: users.usersOptOutEntriesSQL
-select e.id, e.entry, e.at from (
-    select u.value ->> 'id' as id, u.value::text as entry, min(r.created_at) as first_at, max(r.created_at) as at,
-           bool_or(jsonb_contains(u.value, '{"preferences": [{"enabled": false}]}')) over (partition by u.value ->> 'id') as opts_out
-      from "notifyq".notice_requests r, jsonb_array_elements(r.new_users) u
-     where array[r.tenant] && array[$1::text]
-       and jsonb_path_query_array(r.new_users, '$[*].id') ?| $2::text[] and u.value ->> 'id' = any($2::text[])
-     group by u.value) e where e.opts_out order by e.first_at, e.entry;
-
 -- name: users.waitingForUserSQL
 with recursive 
 steps (own, queued) as (
@@ -13110,6 +13163,9 @@ select w.id::text, lower(w.category), w.channel, coalesce(w.waits_for, ''),
  cross join lateral (select w.fallback_after_us > 0 and (w.waits_for = $6::text or w.for_quiet)
                             and w.primaries && array(select p.id from waiting p where p.for_quiet) as follows offset 0) f
  where w.for_digest or w.for_quiet or f.follows;
+
+-- name: users.waitingOptOutsSQL
+select "notifyq".find_waiting_opt_outs($1::text[], $2::text[]);
 
 -- name: users.waitingSignUpSQL
 select jsonb_build_array(u.value)::text from "notifyq".notice_requests r, jsonb_array_elements(r.new_users) u

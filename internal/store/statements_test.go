@@ -94,7 +94,7 @@ func statementsFile(t *testing.T) string {
 			}
 		}
 	}
-	for name, text := range unitStatements(source["users"].constant("sharedLockSQL")) {
+	for name, text := range unitStatements(source["users"].constant("notifyLockSQL")) {
 		texts[name] = plain.expander.Replace(text)
 	}
 	for st, name := range registeredNames(t, source["store"]) {
@@ -122,8 +122,8 @@ func unitStatements(lock string) map[string]string {
 		"store.Unit, savepoint":                 `savepoint notifyq_unit`,
 		"store.Unit, release":                   `release savepoint notifyq_unit`,
 		"store.Unit, rollback":                  `rollback to savepoint notifyq_unit`,
-		"users.sharedLockSQL":                   `select ` + lock,
-		"users.sharedLockSQL with database/sql": unitSettingsSQL + lock + `, ` + saveAndForceSettingsSQL,
+		"users.notifyLockSQL":                   `select ` + lock,
+		"users.notifyLockSQL with database/sql": unitSettingsSQL + lock + `, ` + saveAndForceSettingsSQL,
 	}
 }
 

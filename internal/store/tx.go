@@ -382,6 +382,11 @@ func (s *Store) Query(ctx context.Context, q Querier, sql string, args []any, co
 	return s.queryWithForcedPlan(ctx, q, sql, args, collect)
 }
 
+// ReadBatch is Query for several read-only statements, which share a round trip.
+func (s *Store) ReadBatch(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)) error {
+	return poolRead(ctx, pool, fill)
+}
+
 // queryWithForcedPlanInSteps is queryWithForcedPlan for transactions that cannot pipeline.
 func (s *Store) queryWithForcedPlanInSteps(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
 	if err := ctx.Err(); err != nil {

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"crypto/sha256"
+	"database/sql"
 	"encoding/hex"
 	"slices"
 	"time"
@@ -34,6 +35,13 @@ type Unit struct {
 type Lock struct {
 	SQL  string
 	Args []any
+
+	Result sql.Scanner // receives the expression's value; may be nil
+}
+
+func (l *Lock) collect(rows pgx.Rows) error {
+	_, err := pgx.ForEachRow(rows, []any{l.Result}, func() error { return nil })
+	return err
 }
 
 type deferredQuery struct {
@@ -142,7 +150,7 @@ func (u *Unit) inSharedUnit(ctx context.Context, shared *Unit, lock *Lock, do fu
 
 	u.deferBegin(`savepoint ` + u.savepoint)
 	if lock != nil {
-		u.Defer(`select `+lock.SQL, lock.Args, nil)
+		u.Defer(`select `+lock.SQL, lock.Args, lock.collect)
 	}
 
 	if err := do(u); err != nil {
@@ -217,11 +225,11 @@ func (u *Unit) deferOpening(begin string, lock *Lock) {
 	case lock == nil:
 		u.Defer(beginUnitSQL, nil, check)
 	case u.sendBatch == nil: // saves a round trip
-		targets = append(targets, nil)
+		targets = slices.Insert(targets, len(targets)-1, any(lock.Result))
 		u.Defer(unitSettingsSQL+lock.SQL+`, `+saveAndForceSettingsSQL, lock.Args, check)
 	default: // the lock may use the schema, which an opening statement must not
 		u.Defer(beginUnitSQL, nil, check)
-		u.Defer(`select `+lock.SQL, lock.Args, nil)
+		u.Defer(`select `+lock.SQL, lock.Args, lock.collect)
 	}
 }
 

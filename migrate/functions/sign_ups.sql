@@ -64,3 +64,33 @@ begin
     select x.id, null::text from unnest(ids) x (id)
      where exists (select from {{.Schema}}.users u where u.tenant = of_tenant and u.id = x.id and not u.erasing offset 0);
 end $$;
+
+
+-- Returns the distinct opt-outs in the sign-ups of some users, as a JSON array. It returns an empty text if there is none, and to a
+-- role that cannot read the requests. Call it in a statement without tables, because Citus would otherwise run it on a shard.
+--
+-- coalesce() keeps the plan off notice_requests_new_ids, which also has the sign-ups without an opt-out. With index scans,
+-- a plan from an empty table would read all of a B-tree.
+create or replace function {{.Schema}}.find_waiting_opt_outs(tenants text[], ids text[]) returns text
+    language plpgsql stable set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = on set jit = off
+    set enable_indexscan = off set enable_sort = off set enable_hashagg = on set plan_cache_mode = force_generic_plan
+as $$
+begin
+    if not has_table_privilege('{{.Schema}}.notice_requests', 'select') then
+        return '';
+    end if;
+
+    -- Applications repeat an entry in every request. Hashing merges those before anything is unpacked.
+    return (
+        select coalesce(jsonb_agg(o)::text, '')
+          from (select r.tenant, u.value ->> 'id' as "user", p.value ->> 'category' as category, p.value ->> 'channel' as channel,
+                       max(r.created_at) as "writtenAt"
+                  from (select r.tenant, r.new_users, max(r.created_at) as created_at from {{.Schema}}.notice_requests r
+                         where array[r.tenant] && tenants and coalesce(r.new_users, '[]') @> '[{"preferences": [{"enabled": false}]}]'
+                           and jsonb_path_query_array(coalesce(r.new_users, '[]'), '$[*] ? (@.preferences[*].enabled == false).id') ?| ids
+                         group by r.tenant, r.new_users) r,
+                       jsonb_array_elements(r.new_users) u, jsonb_path_query(u.value, '$.preferences[*] ? (@.enabled == false)') p (value)
+                 where u.value ->> 'id' = any(ids)
+                   and not exists (select from {{.Schema}}.tenant_purges t where t.tenant = r.tenant and t.started_at >= r.created_at offset 0)
+                 group by 1, 2, 3, 4) o);
+end $$;

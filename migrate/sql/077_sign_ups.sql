@@ -1,4 +1,4 @@
--- A call that misses a user looks for her in the requests of notify_json().
+-- A call that misses a user looks for her in the requests of notify_json(). Notices and deliveries look there for opt-outs.
 
 ---- step: create find_sign_ups() ----
 -- Finds users who were just missed. It returns each one's distinct entries in the requests of notify_json(), oldest first. It then
@@ -65,17 +65,55 @@ begin
      where exists (select from {{.Schema}}.users u where u.tenant = of_tenant and u.id = x.id and not u.erasing offset 0);
 end $$;
 
----- step: grant find_sign_ups() ----
--- The function has its caller's privileges, and every role that reads users calls it.
+---- step: index the sign-ups that have an opt-out ----
+create index concurrently if not exists notice_requests_opt_outs on {{.Schema}}.notice_requests
+    using gin ((array[tenant]), jsonb_path_query_array(coalesce(new_users, '[]'), '$[*] ? (@.preferences[*].enabled == false).id'))
+    with (fastupdate = off) where coalesce(new_users, '[]') @> '[{"preferences": [{"enabled": false}]}]';
+
+---- step: create find_waiting_opt_outs() ----
+-- Returns the distinct opt-outs in the sign-ups of some users, as a JSON array. It returns an empty text if there is none, and to a
+-- role that cannot read the requests. Call it in a statement without tables, because Citus would otherwise run it on a shard.
+--
+-- coalesce() keeps the plan off notice_requests_new_ids, which also has the sign-ups without an opt-out. With index scans,
+-- a plan from an empty table would read all of a B-tree.
+create or replace function {{.Schema}}.find_waiting_opt_outs(tenants text[], ids text[]) returns text
+    language plpgsql stable set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = on set jit = off
+    set enable_indexscan = off set enable_sort = off set enable_hashagg = on set plan_cache_mode = force_generic_plan
+as $$
+begin
+    if not has_table_privilege('{{.Schema}}.notice_requests', 'select') then
+        return '';
+    end if;
+
+    -- Applications repeat an entry in every request. Hashing merges those before anything is unpacked.
+    return (
+        select coalesce(jsonb_agg(o)::text, '')
+          from (select r.tenant, u.value ->> 'id' as "user", p.value ->> 'category' as category, p.value ->> 'channel' as channel,
+                       max(r.created_at) as "writtenAt"
+                  from (select r.tenant, r.new_users, max(r.created_at) as created_at from {{.Schema}}.notice_requests r
+                         where array[r.tenant] && tenants and coalesce(r.new_users, '[]') @> '[{"preferences": [{"enabled": false}]}]'
+                           and jsonb_path_query_array(coalesce(r.new_users, '[]'), '$[*] ? (@.preferences[*].enabled == false).id') ?| ids
+                         group by r.tenant, r.new_users) r,
+                       jsonb_array_elements(r.new_users) u, jsonb_path_query(u.value, '$.preferences[*] ? (@.enabled == false)') p (value)
+                 where u.value ->> 'id' = any(ids)
+                   and not exists (select from {{.Schema}}.tenant_purges t where t.tenant = r.tenant and t.started_at >= r.created_at offset 0)
+                 group by 1, 2, 3, 4) o);
+end $$;
+
+---- step: grant the functions ----
+-- They have their caller's privileges, and every role that reads users calls them.
 do $$
 declare grantee text;
 begin
     for grantee in select case a.grantee when 0 then 'public' else a.grantee::regrole::text end from pg_class c, aclexplode(c.relacl) a
                     where c.oid = '{{.Schema}}.users'::regclass and a.privilege_type = 'SELECT' and a.grantee <> c.relowner loop
         execute format('grant execute on function {{.Schema}}.find_sign_ups(text, text[], boolean) to %s', grantee);
+        execute format('grant execute on function {{.Schema}}.find_waiting_opt_outs(text[], text[]) to %s', grantee);
     end loop;
 end $$;
 
 ---- create above / drop below ----
 
+drop function {{.Schema}}.find_waiting_opt_outs(text[], text[]);
+drop index {{.Schema}}.notice_requests_opt_outs;
 drop function {{.Schema}}.find_sign_ups(text, text[], boolean);

@@ -1,56 +1,90 @@
 package erase
 
+// This file makes the opt-outs of waiting sign-ups outlast an erasure or a purge. They become hashes, like those of stored users.
+
 import (
 	"context"
-	"math"
 	"slices"
-	"time"
 
 	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/spelling"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// keepOptOutsOfOwners calls keepSignUpOptOuts for the users who have one of the addresses, whether stored or in a request.
-func keepOptOutsOfOwners(ctx context.Context, c *action.Client, addresses []string, tenant *string, matches func(string) bool) error {
-	if !keepsSignUpOptOuts(c) {
+// SignUps selects the addresses that are about to lose their waiting opt-outs.
+type SignUps struct {
+	Tenant *string // nil for all
+	User   string  // empty for all
+
+	matches func(address string) bool // nil for all
+}
+
+// KeepOptOuts hashes the selected opt-outs in tx. It must precede the removal of the sign-ups. It stores no user, and locks no request.
+func KeepOptOuts(ctx context.Context, c *action.Client, tx store.Querier, selected SignUps) error {
+	const batch = 1000
+
+	if c.IsReplay() { // the hashes have their own events
 		return nil
 	}
 
-	requested, err := c.Store.RequestedAddresses(ctx, c.Pool, tenant, time.Time{}, matches)
+	owners, err := c.Store.OptingOutUsers(ctx, tx, selected.Tenant, selected.User)
 	if err != nil {
 		return err
 	}
+	if len(owners) == 0 {
+		return nil
+	}
 
-	stored, err := c.Store.UsersOfAddresses(ctx, c.Pool, addresses, tenant, math.MaxInt32)
+	served, err := c.Store.ServedChannels(ctx, tx)
 	if err != nil {
 		return err
 	}
+	known := append(served, string(notifyqtype.ChannelEmail), string(notifyqtype.ChannelSMS), string(notifyqtype.ChannelPush))
 
-	owners := map[string][]string{}
-	for _, r := range requested {
-		owners[r.Tenant] = append(owners[r.Tenant], r.User)
-	}
-	for _, u := range stored {
-		owners[u.Tenant] = append(owners[u.Tenant], u.ID)
+	var entries []store.Suppression
+	for _, owner := range owners {
+		for _, a := range owner.Addresses {
+			if selected.matches == nil || selected.matches(a.Address) {
+				entries = append(entries, optOutsOf(c, &owner, spelling.Word(a.Channel, known), a.Address, known)...)
+			}
+		}
 	}
 
-	for name, ids := range owners {
-		slices.Sort(ids)
-		if err := keepSignUpOptOuts(ctx, c, name, slices.Compact(ids), matches); err != nil {
+	for part := range slices.Chunk(entries, batch) {
+		if err := c.Store.HashOptOuts(ctx, tx, part); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// keepsSignUpOptOuts is false without package users, and in a replay, where the opt-outs have their own events.
-func keepsSignUpOptOuts(c *action.Client) bool {
-	return c.Users.Get().KeepSignUpOptOuts != nil && !c.IsReplay()
-}
-
-// keepSignUpOptOuts must precede the removal of sign-ups; see core.Users.
-func keepSignUpOptOuts(ctx context.Context, c *action.Client, tenant string, ids []string, matches func(string) bool) error {
-	if !keepsSignUpOptOuts(c) {
+// optOutsOf returns the entries for one of the owner's addresses. An invalid address has none.
+func optOutsOf(c *action.Client, owner *store.OptingOutUser, channel, text string, known []string) []store.Suppression {
+	typed := notifyqtype.Channel(channel)
+	clean, brokenRule := address.Clean(channel, text)
+	if brokenRule != "" || action.CheckChannel("Channel", typed) != nil || action.CheckRecipient("Recipient", typed, clean) != nil {
 		return nil
 	}
-	return c.Users.Get().KeepSignUpOptOuts(ctx, tenant, ids, matches)
+
+	var entries []store.Suppression
+	for _, optOut := range owner.OptOuts {
+		category := optOut.StoredCategory()
+		wholeCategory := optOut.Channel == "*" && category != ""
+		covered := wholeCategory || store.Covers(spelling.Word(optOut.Channel, slices.Concat(known, []string{channel})), channel)
+		if !covered || owner.Outranked(optOut, channel) {
+			continue
+		}
+
+		entries = append(entries, store.Suppression{
+			Address:  c.SuppressionAddress(typed, text),
+			Tenant:   owner.Tenant,
+			Channel:  channel,
+			Category: category,
+			Reason:   notifyqtype.SuppressionUnsubscribe,
+			Provider: store.FromPreference,
+		})
+	}
+	return entries
 }

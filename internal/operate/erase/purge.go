@@ -15,9 +15,6 @@ func PurgeTenant(ctx context.Context, c *action.Client, tenant string, op notify
 	if err := cmp.Or(c.ScopeErr, checkCanPurge(c, tenant), action.CheckOperation(op)); err != nil {
 		return notifyqtype.Purge{}, err
 	}
-	if err := keepSignUpOptOuts(ctx, c, tenant, nil, nil); err != nil {
-		return notifyqtype.Purge{}, err
-	}
 
 	started, err := action.Perform(ctx, c, action.OwnTx, action.Action[notifyqtype.Purge]{
 		Name:     "purge tenant",
@@ -80,6 +77,9 @@ func startPurge(ctx context.Context, c *action.Client, q store.Querier, tenant s
 		return latest, nil
 	}
 
+	if err := KeepOptOuts(ctx, c, q, SignUps{Tenant: &tenant}); err != nil {
+		return notifyqtype.Purge{}, err
+	}
 	return c.Store.StartPurge(ctx, q, limits, op)
 }
 

@@ -51,11 +51,11 @@ func eraseRequestedAddresses(ctx context.Context, c *action.Client, spellings []
 		return slices.ContainsFunc(c.SuppressionAddresses(text), func(form string) bool { return slices.Contains(erased, form) })
 	}
 
-	if err := keepOptOutsOfOwners(ctx, c, erased, tenant, matches); err != nil {
-		return err
-	}
-
 	return c.InTx(ctx, func(q store.Querier) error {
+		if err := KeepOptOuts(ctx, c, q, SignUps{Tenant: tenant, matches: matches}); err != nil {
+			return err
+		}
+
 		found, err := c.Store.RequestedAddresses(ctx, q, tenant, c.Options.ReplayedAt, matches)
 		if err != nil {
 			return err

@@ -23,14 +23,8 @@ func eraseByUser(
 		return countErasable(ctx, c, store.Filter{Tenant: tenant, User: p.User}, progress)
 	}
 
-	if err := keepSignUpOptOuts(ctx, c, *tenant, []string{p.User}, nil); err != nil {
-		return nil, err
-	}
-
 	// Requests come first, because a worker could turn them into jobs meanwhile.
-	err = c.InTx(ctx, func(q store.Querier) error {
-		return c.Store.EraseRequestedUser(ctx, q, *tenant, p.User, c.Options.ReplayedAt)
-	})
+	err = c.InTx(ctx, func(q store.Querier) error { return eraseRequestedUser(ctx, c, q, *tenant, p.User) })
 	if err != nil {
 		return nil, err
 	}
@@ -56,6 +50,21 @@ func eraseByUser(
 	})
 
 	return erasures[0].Recipients(), err
+}
+
+// eraseRequestedUser removes a user from the requests. A stored user stays stored, so her opt-outs keep waiting. A hash would spare her.
+func eraseRequestedUser(ctx context.Context, c *action.Client, q store.Querier, tenant, user string) error {
+	stored, err := c.Store.UserStored(ctx, q, tenant, user)
+	if err != nil {
+		return err
+	}
+
+	if !stored {
+		if err := KeepOptOuts(ctx, c, q, SignUps{Tenant: &tenant, User: user}); err != nil {
+			return err
+		}
+	}
+	return c.Store.EraseRequestedUser(ctx, q, tenant, user, c.Options.ReplayedAt, stored)
 }
 
 // finishUserErasure erases what remains after a user's jobs, and records the erasure. erasures has one element, for that user.

@@ -140,6 +140,7 @@ func ServiceFunctions() []string {
 		"notify_json(jsonb)",
 		"check_new_users(jsonb)",
 		"find_sign_ups(text, text[], boolean)",
+		"find_waiting_opt_outs(text[], text[])",
 		"text_rule(text, integer, boolean)",
 		"measure_json(jsonb, integer)",
 	}

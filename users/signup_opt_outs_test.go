@@ -1,0 +1,133 @@
+package users_test
+
+import (
+	"fmt"
+	"log/slog"
+	"testing"
+
+	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/users"
+)
+
+func TestNothingOvertakesTheWaitingOptOutOfAStoredUser(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+
+	for i, optOut := range []string{noNews, noMail, noNewsAtAll, `{"category": "NEWS", "channel": "email", "enabled": false}`} {
+		id := fmt.Sprint("u", i)
+		a.put(person(id, id+"@example.com"))
+		queued := a.notify(news("queued", id))
+		a.signUp(newUsers(entry(id, id+"@example.com", optOut)))
+
+		a.withoutRequests(func() {
+			a.request("later", id)
+			require.Equal(t, []string{id}, a.notify(news("direct", id)).Unreached, optOut)
+			require.Empty(t, a.run(0), optOut)
+			require.Equal(t, notifyq.StatusCancelled, a.job(queued.Jobs[0]).Status)
+		})
+	}
+}
+
+func TestWaitingOptOutStopsAnInboxItem(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: users.Inbox})
+	a.put(person("ann"))
+	a.signUp(newUsers(entry("ann", home, noNewsAtAll)))
+
+	a.withoutRequests(func() {
+		a.request("later", "ann")
+		a.run(0)
+		require.Equal(t, []string{"ann"}, a.notify(news("direct", "ann")).Unreached)
+
+		db := stdlib.OpenDBFromPool(a.pool)
+		defer func() { _ = db.Close() }()
+
+		tx, err := db.BeginTx(t.Context(), nil)
+		require.NoError(t, err)
+		defer func() { _ = tx.Rollback() }()
+
+		result, err := a.InSQL(tx).Notify(t.Context(), news("database/sql", "ann"))
+		require.NoError(t, err)
+		require.Equal(t, []string{"ann"}, result.Unreached)
+	})
+	require.Zero(t, a.count("user_notices where content is not null"))
+}
+
+// A waiting opt-out must stop no more than it will once a worker has stored it.
+func TestWaitingOptOutStopsNothingElse(t *testing.T) {
+	t.Parallel()
+	root := newApp(t, users.Via{Channel: email})
+	require.NoError(t, root.SetCategory(t.Context(), "offers", users.Category{Via: []users.Via{{Channel: email}}}))
+
+	a := root.tenant("acme")
+	signUp := func(id, optOut string) { a.signUp(inAcme, newUsers(entry(id, id+"@example.com", optOut))) }
+	ids := []string{"category", "channel", "neighbour", "opted-in", "opted-in-once", "removed", "tenant"}
+	for _, id := range ids {
+		a.put(person(id, id+"@example.com"))
+	}
+
+	signUp("category", `{"category": "offers", "channel": "*", "enabled": false}`)
+	signUp("channel", `{"category": "news", "channel": "SMS", "enabled": false}`)
+	a.signUp(inAcme, newUsers(entry("neighbour", "neighbour@example.com"), entry("other", home, noMail)))
+	a.signUp(newUsers(entry("tenant", "tenant@example.com", noMail)))
+
+	a.prefer("opted-in", email, true)
+	signUp("opted-in", noNewsAtAll)
+	a.prefer("opted-in-once", email, true)
+	signUp("opted-in-once", noMail)
+
+	signUp("removed", noNews)
+	a.prefer("removed", email, false)
+	a.removeOptOuts("removed@example.com")
+
+	a.withoutRequests(func() {
+		a.notify(news("while they wait", ids...))
+		require.Len(t, a.run(0), len(ids))
+	})
+
+	a.run(0)
+	a.notify(news("afterwards", ids...))
+	require.Len(t, a.run(0), len(ids))
+}
+
+func TestRefusedPurgeKeepsNoOptOuts(t *testing.T) {
+	t.Parallel()
+	root := newApp(t, users.Via{Channel: email})
+	root.signUp(inAcme, newUsers(entry("ann", home, noNews), entry("bea", home)))
+
+	root.sql(`alter table @@tenant_purges add constraint refuses check (tenant <> 'acme')`)
+	require.Error(t, second(root.queue.PurgeTenant(t.Context(), "acme", op)))
+	root.sql(`alter table @@tenant_purges drop constraint refuses`)
+
+	require.Zero(t, root.count("suppressions"))
+	require.Equal(t, []string{"bea"}, root.tenant("acme").reached(home, "ann", "bea"))
+}
+
+func TestErasureOfAUsersJobsLeavesOnlyHerOptOutsWaiting(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.put(person("ann", home))
+	a.request("welcome", "ann", newUsers(entry("ann", home, noNews)))
+
+	require.NoError(t, second(a.queueWithoutUsers().Erase(t.Context(), notifyq.EraseParams{User: "ann"})))
+	require.Zero(t, a.count("notice_requests r where r::text like '%"+home+"%'"))
+
+	a.run(0)
+	require.Empty(t, a.requests())
+	require.Empty(t, a.reached(home, "ann"))
+
+	a.prefer("ann", email, true)
+	require.Equal(t, []string{"address", "ann"}, a.reached(home, "ann"))
+}
+
+// queueWithoutUsers returns the client of a process that lacks package users.
+func (a *app) queueWithoutUsers() *notifyq.Client {
+	a.t.Helper()
+	queue, err := notifyq.NewClient(a.pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: a.db.Schema, Logger: slog.New(slog.DiscardHandler)}))
+	require.NoError(a.t, err)
+	return queue
+}
