@@ -25,9 +25,7 @@ const (
 	// storeTimeout limits each call to the database.
 	storeTimeout = 5 * time.Second
 
-	// A form is read before the request takes a share of the database, so a slow sender holds none.
 	maxFormBytes = 64 << 10
-	formTimeout  = 10 * time.Second
 )
 
 // Config configures New.
@@ -65,6 +63,7 @@ type Handler struct {
 	cfg    Config
 	client *action.Client
 	portal pages
+	memory *quota.Total // for forms, unless the API has a budget
 }
 
 // New returns the handler. Its redirects are relative, because a proxy may strip a path prefix.
@@ -81,13 +80,13 @@ func New(cfg Config) (*Handler, error) {
 		return nil, err
 	}
 
-	h := &Handler{cfg: cfg, client: core.Of(cfg.Client), portal: portal.(pages)}
+	h := &Handler{cfg: cfg, client: core.Of(cfg.Client), portal: portal.(pages), memory: quota.New(httpserver.OwnMemoryBytes)}
 	mux := http.NewServeMux()
 	mux.Handle("GET /assets/{file}", portal)
 	mux.HandleFunc("GET /open", h.portal.ServeLinkForm)
-	mux.HandleFunc("POST /session", h.withForm(h.startSession))
+	mux.HandleFunc("POST /session", h.startSession)
 	mux.HandleFunc("GET /session", h.confirmSession)
-	mux.HandleFunc("/", h.withForm(h.servePortal))
+	mux.HandleFunc("/", h.servePortal)
 	h.Handler = h.portal.Protect(mux)
 	return h, nil
 }
@@ -99,38 +98,42 @@ func customerOf(r *http.Request) (console.Customer, error) {
 	return customer, nil
 }
 
-func (h *Handler) withForm(next http.HandlerFunc) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		if r.Method != http.MethodPost {
-			next(w, r)
-			return
-		}
-
-		control := http.NewResponseController(w)
-		_ = control.SetReadDeadline(time.Now().Add(formTimeout)) // on failure, the server's timeout applies
-		r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
-		if err := r.ParseForm(); err != nil {
-			w.Header().Set("Connection", "close")
-			h.portal.ServeMessage(w, r, http.StatusBadRequest, "Invalid form data", "Go back and submit the form again.")
-			return
-		}
-
-		_ = control.SetReadDeadline(time.Time{})
-		next(w, r)
+// parseForm sets r.PostForm from the result of reading the body. It answers the request and returns false if that has failed.
+func (h *Handler) parseForm(w http.ResponseWriter, r *http.Request, body []byte, err error) bool {
+	if errors.Is(err, quota.ErrShare) || errors.Is(err, quota.ErrFull) {
+		h.serveFailure(w, r, err)
+		return false
 	}
+
+	if err == nil {
+		r.PostForm, err = url.ParseQuery(string(body))
+	}
+	if err != nil {
+		h.portal.ServeMessage(w, r, http.StatusBadRequest, "Invalid form data", "Go back and submit the form again.")
+		return false
+	}
+	return true
 }
 
-// withinQuota calls serve within the tenant's share. No API key has a control character in its name.
+// quotaKey names a tenant's share of the quotas. No API key has a control character in its name.
+func quotaKey(tenant string) string { return "\x01portal " + tenant }
+
+// withinQuota calls serve within the tenant's share.
 func (h *Handler) withinQuota(w http.ResponseWriter, r *http.Request, tenant string, serve func(http.ResponseWriter, *http.Request) error) error {
 	var serveErr error
-	quotaErr := h.cfg.Share(w, r, "\x01portal "+tenant, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	quotaErr := h.cfg.Share(w, r, quotaKey(tenant), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		serveErr = serve(w, r)
 	}))
 	return errors.Join(quotaErr, serveErr)
 }
 
 func (h *Handler) startSession(w http.ResponseWriter, r *http.Request) {
-	err := h.openLink(w, r)
+	body, err := httpserver.ReadSmallBody(w, r)
+	if !h.parseForm(w, r, body, err) {
+		return
+	}
+
+	err = h.openLink(w, r)
 	if errors.Is(err, errInvalidGrant) {
 		httpserver.Explain(r.Context(), "portal link refused")
 		h.portal.ServeMessage(w, r, http.StatusForbidden, "This link has expired",
@@ -205,6 +208,17 @@ func (h *Handler) servePortal(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		h.serveEnded(w, r)
 		return
+	}
+
+	// A form is read before the request takes a share of the database, so a slow sender holds none.
+	if r.Method == http.MethodPost {
+		memory := httpserver.Memory(r.Context(), h.memory).Part(quotaKey(session.Tenant))
+		defer memory.Release()
+
+		body, err := httpserver.ReadBody(w, r, maxFormBytes, memory)
+		if !h.parseForm(w, r, body, err) {
+			return
+		}
 	}
 
 	err := h.withinQuota(w, r, session.Tenant, func(w http.ResponseWriter, r *http.Request) error {

@@ -18,6 +18,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
 	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/portallink"
 	"github.com/notifyq/notifyq/internal/server/quota"
 	"github.com/notifyq/notifyq/internal/store"
@@ -239,6 +240,26 @@ func TestEachTenantHasItsOwnQuota(t *testing.T) {
 
 	s.full.Store(nil)
 	require.NotEmpty(t, s.open(token), "a refused request does not use the link")
+}
+
+func TestFormsUseTheAPIsMemoryBudget(t *testing.T) {
+	t.Parallel()
+	s := serve(t, dbtest.New(t), publicURL)
+	cookie := s.open(s.token("bolt"))
+
+	post := func(path, cookie string) int {
+		ctx := httpserver.WithMemory(t.Context(), quota.New(16<<10))
+		r := httptest.NewRequestWithContext(ctx, http.MethodPost, path, strings.NewReader("Name="+strings.Repeat("x", 32<<10)))
+		r.AddCookie(&http.Cookie{Name: "portal_session", Value: cookie})
+
+		w := httptest.NewRecorder()
+		s.ServeHTTP(w, r)
+		return w.Code
+	}
+
+	require.Equal(t, http.StatusTooManyRequests, post("/webhooks?account=bolt", cookie))
+	require.Equal(t, http.StatusForbidden, post("/webhooks?account=bolt", ""), "a stranger's form is not read")
+	require.Equal(t, http.StatusBadRequest, post("/session", ""), "a link is small")
 }
 
 // plant gives both tenants mail and endpoints. Everything that acme's customer must not see has the word canary.
