@@ -171,6 +171,8 @@ func jsonFieldName(field string) string {
 		return "url"
 	case "Search":
 		return "query"
+	case "Body": // of a webhook endpoint, unlike the request's body
+		return "bodyFormat"
 	case "ProviderID":
 		return "providerId"
 	default:

@@ -69,7 +69,7 @@ func TestInvalidWebhookRequestNamesItsField(t *testing.T) {
 		{"headers", "", `{"name":"a","url":"https://example.test","headers":{"Bearer canary":"x"}}`},
 		{"headers", "", `{"name":"a","url":"https://example.test","headers":{"X-Key":"canary\n"}}`},
 		{"headers", "", `{"name":"a","url":"https://example.test","headers":{"Content-Type":"canary"}}`},
-		{"body", "", `{"name":"a","url":"https://example.test","body":"xml"}`},
+		{"bodyFormat", "", `{"name":"a","url":"https://example.test","bodyFormat":"xml"}`},
 		{"url", "", `{"name":"a","url":"https://example.test/a "}`},
 		{"events", "", `{"events":"notification.sent"}`},
 		{"events[0]", "", `{"name":"a","url":"https://example.test","events":["SENT"]}`},
@@ -92,13 +92,13 @@ func TestImportOfAnEndpointCanBeRepeatedAndEchoesNoSecret(t *testing.T) {
 	s := serveCustomers(t, dbtest.New(t), "invoice.paid")
 	customer := bearer(customerKey)
 	const imported = `{"name":"My CRM","url":"https://ann:private@example.test/a?shop=Köln","events":["@application"],
-		"secret":"private secret","headers":{"X-Key":"private value"},"body":"data"}`
+		"secret":"private secret","headers":{"X-Key":"private value"},"bodyFormat":"data"}`
 
 	created := s.post(t, hooksPath, imported, customer...)
 	require.Equal(t, http.StatusCreated, created.status, created.body)
 	require.NotContains(t, created.body, "private")
 	require.Equal(t, []any{"Authorization", "X-Key"}, created.object(t)["headerNames"])
-	require.Equal(t, "data", created.object(t)["body"])
+	require.Equal(t, "data", created.object(t)["bodyFormat"])
 
 	repeated := s.post(t, hooksPath, imported, customer...)
 	require.Equal(t, http.StatusOK, repeated.status)
@@ -119,7 +119,7 @@ func TestImportOfAnEndpointCanBeRepeatedAndEchoesNoSecret(t *testing.T) {
 
 	const path = "/My%20CRM"
 	require.Equal(t, created.object(t), s.hook(t, customerKey, "PATCH "+path, created.body), "a response is a valid body")
-	s.do(t, "PATCH", hooksPath+path, `{"body":"envelope"}`, customer...).requireFault(t, "body")
+	s.do(t, "PATCH", hooksPath+path, `{"bodyFormat":"envelope"}`, customer...).requireFault(t, "bodyFormat")
 	s.do(t, "PATCH", hooksPath+path, `{"url":"https://example.test/b"}`, customer...).requireFault(t, "headers")
 	require.Equal(t, []any{}, s.hook(t, customerKey, "PATCH "+path, `{"headers":{}}`)["headerNames"])
 	require.NotContains(t, s.logs.String(), "private")
@@ -129,7 +129,7 @@ func TestOnlyTheWebhooksScopeReadsBodiesWithoutAnAuditEntry(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	s := serveCustomers(t, dbtest.New(t), "invoice.paid")
-	s.hook(t, customerKey, "POST", `{"name":"crm","url":"https://example.test","events":["@application"],"body":"data"}`)
+	s.hook(t, customerKey, "POST", `{"name":"crm","url":"https://example.test","events":["@application"],"bodyFormat":"data"}`)
 	_, err := s.db.Pool.Exec(t.Context(), "select "+s.db.Schema+`.send_webhook('acme', 'invoice.paid', '{"total": 1.50}'::text, $1)`, nobodysID)
 	require.NoError(t, err)
 

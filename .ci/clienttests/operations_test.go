@@ -222,7 +222,7 @@ func (c *caller) redrives() {
 
 func (c *caller) webhooks() {
 	c.path["Name"] = "My CRM"
-	imported := `{"name": "My CRM", "url": "` + base + `/webhooks/mock", "secret": "plain", "headers": {"X-Shop": "7"}, "body": "data"}`
+	imported := `{"name": "My CRM", "url": "` + base + `/webhooks/mock", "secret": "plain", "headers": {"X-Shop": "7"}, "bodyFormat": "data"}`
 	c.call("create-webhook-endpoint", imported, "201")
 	c.call("create-webhook-endpoint", imported, "200")
 	c.run("get-webhook-endpoint rotate-webhook-secret test-webhook-endpoint")

@@ -272,7 +272,7 @@ type webhookRequest struct {
 	Events         []string          `json:"events,omitempty"`
 	Secret         string            `json:"secret,omitempty"`
 	Headers        map[string]string `json:"headers,omitzero"` // an empty map removes them
-	Body           string            `json:"body,omitempty"`
+	Body           string            `json:"bodyFormat,omitempty"`
 	OverlapSeconds *float64          `json:"overlapSeconds,omitempty"`
 	Reason         string            `json:"reason"`
 }

@@ -108,7 +108,7 @@ func TestWebhooksImportsAnEndpointWithoutShowingItsSecrets(t *testing.T) {
 		{"update -headers-file -", "A: private\na: private", exitUsage, "line 2"},
 		{"update -secret-file -", "private", exitUsage, "only to create"},
 		{"update -to https://example.test/b -headers-file -", "X-Key: private", exitDone, "updated"},
-		{"show -o json", "", exitDone, `"headerNames":["X-Key"],"body":"data"`},
+		{"show -o json", "", exitDone, `"headerNames":["X-Key"],"bodyFormat":"data"`},
 		{"update -no-headers", "", exitDone, "updated"},
 		{"show -o json", "", exitDone, `"headerNames":[]`},
 		{"delivery", "", exitUsage, "needs -event"},
