@@ -122,7 +122,7 @@ var otherMethods = map[string][]string{
 	},
 	"notifyq.TenantKeys":       {`List`},
 	"notifyq.TenantSenders":    {`Get`},
-	"notifyq.WebhookEndpoints": {`Available Deliveries Get List`},
+	"notifyq.WebhookEndpoints": {`Available Deliveries Delivery Get List`},
 	"users.Client": {
 		// These change nothing of a tenant.
 		`Attach Categories Devices Explain Export ForTenant Get Handler In InSQL Inbox List Preferences PreferencesURL Timing Token`,

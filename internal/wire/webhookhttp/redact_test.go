@@ -66,11 +66,12 @@ func TestReceiversOwnWordsStay(t *testing.T) {
 func TestCredentialsAreRemoved(t *testing.T) {
 	t.Parallel()
 	p := newPrivate(t)
+	signatures := strings.Fields(p.Header[signature.HeaderSignature][0]) //nolint:staticcheck // the name is sent in lower case
 	for _, echo := range []string{
 		p.Secrets[0], "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", "MfKQ9r8GKYqrTwjUPD", p.Secrets[1], `my \"document\" key`,
 		"Basic YW5uOnAvdyt4", "YW5uOnAvdyt4", "ann:p/w+x", "ann", "p/w+x", `p\/w+x`, "p%2Fw%2Bx",
 		"Bearer tok_12345", "tok_12345", "test", "abc123", "def456", "a&b<c", `a\u0026b\u003cc`, "let-me-in", "0161eb07",
-		"757107ea0eb2509fc211221cce984b8a", strings.Fields(p.Header[signature.HeaderSignature][0])[1][3:],
+		"757107ea0eb2509fc211221cce984b8a", signatures[1][3:],
 		p.URL.RequestURI(), "T0k3nT0k3n", "s3same",
 	} {
 		require.Equal(t, "bad '[…]' here", p.Redact([]byte("bad '"+echo+"' here"), 1024), echo)
