@@ -70,6 +70,7 @@ var configurations = []reflect.Type{
 	reflect.TypeFor[aws.Config](),
 	reflect.TypeFor[chatwebhook.Config](),
 	reflect.TypeFor[console.Options](),
+	reflect.TypeFor[console.PortalOptions](),
 	reflect.TypeFor[fcm.Config](),
 	reflect.TypeFor[forward.Config](),
 	reflect.TypeFor[httpprovider.Config](),

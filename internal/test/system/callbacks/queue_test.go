@@ -23,6 +23,7 @@ import (
 	"github.com/notifyq/notifyq/console"
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/webhooktest"
 	"github.com/notifyq/notifyq/metrics"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/reports"
@@ -345,6 +346,16 @@ func (f *fixture) report(cfg reports.Config, target, body string) {
 	f.serve(handler, http.MethodPost, target, body)
 }
 
+func (f *fixture) openPortal(options console.PortalOptions) {
+	webhooks := webhooktest.Config()
+	webhooks.Topics = []string{"invoice.paid"}
+	options.Name = "Tracker"
+
+	portal, err := console.Portal(f.client(notifyq.ClientConfig{TenantWebhooks: webhooks}), options)
+	require.NoError(f, err)
+	f.serve(portal, http.MethodGet, "/webhooks", "")
+}
+
 func (f *fixture) openUnsubscribeLink(options unsubscribe.Options) {
 	links := make(chan string, 1)
 	provider := notifyq.ProviderFunc(func(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
@@ -381,6 +392,16 @@ func handlerCases() cases {
 			options := console.Options{Viewer: func(*http.Request) (console.Viewer, error) { return console.Viewer{}, fs.ErrPermission }}
 			crashOnce(f, &options.Refused)
 			f.serve(console.Handler(f.client(notifyq.ClientConfig{}), options), http.MethodGet, "/", "")
+		},
+		"console.PortalOptions.Customer": func(f *fixture) {
+			var options console.PortalOptions
+			crashOnce(f, &options.Customer)
+			f.openPortal(options)
+		},
+		"console.PortalOptions.Refused": func(f *fixture) {
+			options := console.PortalOptions{Customer: func(*http.Request) (console.Customer, error) { return console.Customer{}, fs.ErrPermission }}
+			crashOnce(f, &options.Refused)
+			f.openPortal(options)
 		},
 		"unsubscribe.Options.Describe": func(f *fixture) {
 			var options unsubscribe.Options
