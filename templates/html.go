@@ -18,7 +18,7 @@ import (
 //
 // html/template removes comments and escapes "<![" and "<?", which mail needs. So it gets the template as Outlook reads
 // it, with signs in place of those markers.
-func buildHTML(allDefs trees, funcs template.FuncMap, own []string) (executor, error) {
+func buildHTML(allDefs trees, funcs template.FuncMap, own []string) (*htmltemplate.Template, error) {
 	allowed := schemes(slices.Concat(usualSchemes, own))
 
 	t, comments := buildProtected(allDefs, funcs, allowed, nil)
@@ -46,7 +46,7 @@ func buildHTML(allDefs trees, funcs template.FuncMap, own []string) (executor, e
 
 // buildProtected builds the part without the conditional comments at the dropped locations, or returns nil if it cannot be
 // escaped. In both cases, it returns the locations of the other conditional comments that contain actions.
-func buildProtected(allDefs trees, funcs template.FuncMap, allowed schemes, dropped []string) (executor, []string) {
+func buildProtected(allDefs trees, funcs template.FuncMap, allowed schemes, dropped []string) (*htmltemplate.Template, []string) {
 	p := &protector{
 		source:        allDefs,
 		protected:     trees{},
@@ -66,7 +66,7 @@ func buildProtected(allDefs trees, funcs template.FuncMap, allowed schemes, drop
 	return t, p.opened
 }
 
-func escapeHTML(allDefs trees, funcs template.FuncMap, allowed schemes) (executor, error) {
+func escapeHTML(allDefs trees, funcs template.FuncMap, allowed schemes) (*htmltemplate.Template, error) {
 	set := htmltemplate.New("").Option("missingkey=error").Funcs(funcs).Funcs(template.FuncMap{"_locate": locate})
 	for name, tree := range allDefs {
 		if _, err := set.AddParseTree(name, tree); err != nil {

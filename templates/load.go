@@ -75,6 +75,9 @@ type library struct {
 	// warnings are the mistakes that did not stop loading. Each starts with its file's path and a colon.
 	warnings []string
 
+	// statements is nil after loading, so that jobs can build variants concurrently.
+	statements statementPool
+
 	unused []string // see core.Templates
 	cache  cache
 }
@@ -205,6 +208,7 @@ func load(cfg Config, sources map[string]string) (*library, error) {
 		locales:       map[string][]string{},
 		brokenNames:   map[string]bool{},
 		brokenLayouts: map[string]*mistake{},
+		statements:    statementPool{},
 	}
 	parsed, paths := l.parseSources()
 
@@ -234,6 +238,7 @@ func load(cfg Config, sources map[string]string) (*library, error) {
 		l.addFile(paths[key], key, parsed[key])
 	}
 	l.listStems()
+	l.statements = nil
 	return l, nil
 }
 
@@ -731,11 +736,16 @@ func (l *library) buildPart(part string, allDefs trees, funcs template.FuncMap) 
 				return err
 			})
 		}
+
+		for _, definition := range t.Templates() {
+			l.statements.intern(definition.Tree)
+		}
 		return t, nil
 	}
 
 	set := template.New("").Option("missingkey=error").Funcs(textFunctions).Funcs(funcs)
 	for name, tree := range guardedCopies(part, allDefs) {
+		l.statements.intern(tree)
 		if _, err := set.AddParseTree(name, tree); err != nil {
 			return nil, err
 		}
@@ -744,16 +754,30 @@ func (l *library) buildPart(part string, allDefs trees, funcs template.FuncMap) 
 	return set.Lookup(part), nil
 }
 
-// guardedCopies copies the definitions, because each part rewrites them differently.
+// guardedCopies copies a part's definition and those that it can reach. Each part rewrites them differently.
 func guardedCopies(part string, allDefs trees) trees {
-	copies := make(trees, len(allDefs))
-	for name, tree := range allDefs {
-		copies[name] = tree.Copy()
-		if name == "content" {
-			trimOuterSpace(copies[name].Root.Nodes)
+	copies := trees{}
+	var add func(name string)
+	add = func(name string) {
+		if allDefs[name] == nil || copies[name] != nil {
+			return
 		}
-		guard(part, copies[name].Root)
+
+		tree := allDefs[name].Copy()
+		copies[name] = tree
+		if name == "content" {
+			trimOuterSpace(tree.Root.Nodes)
+		}
+		guard(part, tree.Root)
+
+		walk(tree.Root, func(node parse.Node) {
+			if call, ok := node.(*parse.TemplateNode); ok {
+				add(call.Name)
+			}
+		})
 	}
+
+	add(part)
 	return copies
 }
 
