@@ -132,10 +132,10 @@ func TestKubernetesManifestsAreComplete(t *testing.T) {
 	require.Greater(t, found["Deployment/notifyq-worker"].Spec.Replicas, 1)
 }
 
-// The changelog gets its heading before the tag, so the manifest must change in the same commit.
+// The upgrade guide lists a release before its tag, so the manifest must change in the same commit.
 func TestKubernetesInstallsTheNewestRelease(t *testing.T) {
 	t.Parallel()
-	newest := regexp.MustCompile(`(?m)^## (\d+\.\d+\.\d+)$`).FindStringSubmatch(read(t, "CHANGELOG.md"))
+	newest := regexp.MustCompile(`(?m)^\| (\d+\.\d+\.\d+) \|`).FindStringSubmatch(read(t, "docs/guides/upgrade.md"))
 	require.NotNil(t, newest)
 
 	found := manifests(t)

@@ -187,7 +187,6 @@ func TestOnlyTheUpgradeGuideMapsReleasesToCommits(t *testing.T) {
 	for _, release := range releases(t) {
 		version, commit := release[1], release[2]
 		assert.True(t, strings.Contains(read(t, upgradeGuide), "| "+strings.Join(release[1:], " | ")+" |"), "the upgrade guide omits %s", version)
-		assert.True(t, strings.Contains(read(t, "CHANGELOG.md"), "\n## "+version+"\n"), "the changelog omits %s", version)
 		for _, page := range paths(t, allPages) {
 			if page != upgradeGuide && !strings.HasPrefix(page, "testdata/released/") {
 				assert.False(t, strings.Contains(read(t, page), commit[:7]), "%s names %s by its commit", page, version)
