@@ -16,43 +16,48 @@ import (
 // pendingOfEndpointSQL is the predicate of webhook_deliveries_endpoint_due, and of no other index.
 const pendingOfEndpointSQL = `coalesce(e.published_at, e.parked_at) is null`
 
-// firstDeliveriesSQL is a recursive CTE with the earliest due time of each endpoint that has pending deliveries. It is a skip
-// scan, which reads one index entry per endpoint.
-const firstDeliveriesSQL = `firsts (endpoint_id, due, size) as (
+// firstDeliveriesSQL returns a recursive CTE with the earliest due time of each endpoint that has pending deliveries. If filters
+// is true, it omits the endpoints that have no due one; see skip_scans.go.
+func firstDeliveriesSQL(filters string) string {
+	return `firsts (endpoint_id, due, size) as (
     select ''::text collate "C", 'infinity'::timestamptz, 0
     union all
     select e.endpoint_id, e.next_attempt_at, e.size
       from firsts f
      cross join lateral (
          select e.endpoint_id, e.next_attempt_at, octet_length(e.body) as size from @webhook_deliveries e
-          where e.endpoint_id > f.endpoint_id and ` + pendingOfEndpointSQL + `
+          where e.endpoint_id > f.endpoint_id and ` + pendingOfEndpointSQL + ` and e.next_attempt_at <= ` + skipScanEndSQL(filters) + `
           order by e.endpoint_id, e.next_attempt_at limit 1) e
 )`
+}
 
 // searchedDeliveries is how many due deliveries a search reads one by one.
 const searchedDeliveries = 1000
 
 // The skip scan runs only if more deliveries are due than were read, because thousands of endpoints may only wait for retries.
+// The last column counts those.
 var dueEndpointsSQL = register(`
 with recursive newest as materialized (
     select e.endpoint_id, e.next_attempt_at as due, octet_length(e.body) as size from @webhook_deliveries e
      where e.published_at is null and e.parked_at is null and e.next_attempt_at >= $1 and e.next_attempt_at <= statement_timestamp()
      order by e.next_attempt_at desc, e.id desc limit $2
-), ` + firstDeliveriesSQL + `, found as materialized (
+), `+firstDeliveriesSQL("$3")+`, found as materialized (
     select d.endpoint_id, max(d.due) as due, coalesce(max(d.size), 0) as size, bool_or(d.is_test) as tested
       from (select endpoint_id, due, size, false as is_test from newest
             union all
-            (select e.endpoint_id, e.next_attempt_at, 0, true from @webhook_deliveries e where ` + dueTestSQL + `
+            (select e.endpoint_id, e.next_attempt_at, 0, true from @webhook_deliveries e where `+dueTestSQL+`
               order by e.endpoint_id limit $2)
             union all
-            select endpoint_id, due, size, false from firsts
-             where $1 = '-infinity'::timestamptz and (select count(*) from newest) = $2 and due <= statement_timestamp()) d
+            select endpoint_id, due, size, false from firsts where {skip scan runs} and due <= statement_timestamp()) d
      group by d.endpoint_id
 )
 select f.endpoint_id, f.due, statement_timestamp(), coalesce(w.target, ''), w.enabled_at, w.target is null or w.disabled_at is not null,
-       f.size, f.tested
+       f.size, f.tested,
+       case when {skip scan runs} and not $3::boolean
+            then (select count(*) from firsts where endpoint_id <> '' and due > statement_timestamp()) end
   from found f
-  left join lateral (select w.target, w.enabled_at, w.disabled_at from @tenant_endpoints w where w.id = f.endpoint_id offset 0) w on true`)
+  left join lateral (select w.target, w.enabled_at, w.disabled_at from @tenant_endpoints w where w.id = f.endpoint_id offset 0) w on true`,
+	"{skip scan runs}", `$1 = '-infinity'::timestamptz and (select count(*) from newest) = $2`)
 
 // DueEndpoint is a tenant's endpoint that has due deliveries.
 type DueEndpoint struct {
@@ -69,17 +74,32 @@ type DueEndpoint struct {
 // DueEndpoints finds all endpoints that have due deliveries if since is zero. Otherwise, it finds those of the 1,000 deliveries
 // that fell due last, and not before since. It always finds those with due tests.
 func (s *Store) DueEndpoints(ctx context.Context, pool *pgxpool.Pool, since time.Time) ([]DueEndpoint, error) {
+	scan := skipScan{index: "webhook_deliveries_endpoint_due"}
+	var plan skipPlan
+	if since.IsZero() {
+		var err error
+		if plan, err = s.planSkipScan(ctx, pool, scan); err != nil {
+			return nil, err
+		}
+	}
+
+	var idle pgtype.Int8
+	scanEndpoint := func(row pgx.CollectableRow) (DueEndpoint, error) {
+		var e DueEndpoint
+		err := row.Scan(&e.ID, timeScanner{&e.Due}, &e.FoundAt, &e.Target, timeScanner{&e.EnabledAt}, &e.Parks, &e.Size, &e.Tested, &idle)
+		return e, err
+	}
+
 	var found []DueEndpoint
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(dueEndpointsSQL), cursorTime(Cursor{At: since}), searchedDeliveries).Query(collectInto(&found, scanDueEndpoint))
+		b.Queue(s.sql(dueEndpointsSQL), cursorTime(Cursor{At: since}), searchedDeliveries, plan.filters).Query(collectInto(&found, scanEndpoint))
 	})
-	return found, err
-}
+	if err != nil {
+		return nil, err
+	}
 
-func scanDueEndpoint(row pgx.CollectableRow) (DueEndpoint, error) {
-	var e DueEndpoint
-	err := row.Scan(&e.ID, timeScanner{&e.Due}, &e.FoundAt, &e.Target, timeScanner{&e.EnabledAt}, &e.Parks, &e.Size, &e.Tested)
-	return e, err
+	s.idleKeys.set(scan, idle, time.Now())
+	return found, nil
 }
 
 // DeliveryLane is one endpoint's part of a claim.
@@ -322,7 +342,7 @@ func scanDelivery(row pgx.CollectableRow) (ClaimedEvent, error) {
 // endpoint has a claimed delivery, has a lowered rate, or has failed often enough to open its circuit. A claim's due time is the end
 // of its lease. A lowered rate outlasts its pacing lease by less than a minute.
 var deliveryLagSQL = register(`
-with recursive ` + firstDeliveriesSQL + `
+with recursive ` + firstDeliveriesSQL("false") + `
 select coalesce(greatest(extract(epoch from statement_timestamp() - min(f.due)) * 1000000, 0), 0)::bigint
   from firsts f
  where (select e.next_attempt_at from @webhook_deliveries e where e.published_at is null and e.parked_at is null

@@ -49,11 +49,14 @@ const (
 	// scannedJobs is how many due jobs are read directly. That finds every partition of a short queue without visiting the
 	// tenants that only have jobs for later.
 	scannedJobs = 50
+	// pagesPerScannedJob raises scannedJobs if the skip scan is expensive: by one job for so many of its pages.
+	pagesPerScannedJob = 8
 	// maxScannedPartitions bounds one statement. Each partition costs one or two index descents.
 	maxScannedPartitions = 20_000
 )
 
-// A loose index scan. It runs backwards because the front of a partition holds the dead entries of everything claimed so far.
+// The skip scan runs backwards because the front of a partition holds the dead entries of everything claimed so far. The last
+// column counts its idle keys; see skip_scans.go.
 var scanPartitionsSQL = register(`
 with recursive newest as materialized (
     select q.tenant, q.subqueue, q.next_attempt_at
@@ -70,14 +73,17 @@ with recursive newest as materialized (
      cross join lateral (
          select q.tenant, q.subqueue, q.next_attempt_at
            from @notification_queue q
-          where q.locked_at is null and {key} < {walked} and {key} > $1 || chr($2) and q.next_attempt_at >= $7
+          where q.locked_at is null and {key} < {walked} and {key} > $1 || chr($2)
+            and q.next_attempt_at between $7 and `+skipScanEndSQL("$8")+`
           order by {key} desc, q.next_attempt_at desc
           limit 1) f
      where w.step < $6::int
 )
-select n.tenant, n.subqueue, max(n.next_attempt_at), false from newest n group by n.tenant, n.subqueue
+select n.tenant, n.subqueue, max(n.next_attempt_at), false,
+       (select count(*) filter (where w.last_at > statement_timestamp()) from walk w having count(*) > 0 and not $8::boolean)
+  from newest n group by n.tenant, n.subqueue
 union all
-select f.tenant, f.subqueue, f.newest, f.step = $6::int
+select f.tenant, f.subqueue, f.newest, f.step = $6::int, null
   from (select w.tenant, w.subqueue, w.step,
                case when w.last_at <= statement_timestamp() then w.last_at
                     else (select q.next_attempt_at from @notification_queue q
@@ -94,20 +100,26 @@ var afterAllPartitions = Partition{Tenant: strings.Repeat(string(utf8.MaxRune), 
 func (s *Store) ScanPartitions(
 	ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, lowerBound time.Time, from *Partition,
 ) (PartitionScan, error) {
-	if from == nil {
-		from = &afterAllPartitions
+	scan := skipScan{index: "notification_queue_flow", channel: channel, priority: priority}
+	plan, err := s.planSkipScan(ctx, pool, scan)
+	if err != nil {
+		return PartitionScan{}, err
 	}
 
-	args := []any{channel, priority, scannedJobs, from.Tenant, from.Subqueue, maxScannedPartitions, cursorTime(Cursor{At: lowerBound})}
+	args := scanPartitionsArgs(scan, plan, lowerBound, from)
 	var found PartitionScan
-	err := workerRead(ctx, pool, func(b *pgx.Batch) {
+	err = workerRead(ctx, pool, func(b *pgx.Batch) {
 		queueForEachRow(b, s.sql(scanPartitionsSQL), args, func(row pgx.CollectableRow) error {
 			var partition DuePartition
 			var last bool
-			if err := row.Scan(&partition.Tenant, &partition.Subqueue, timeScanner{&partition.Newest}, &last); err != nil {
+			var idle pgtype.Int8
+			if err := row.Scan(&partition.Tenant, &partition.Subqueue, timeScanner{&partition.Newest}, &last, &idle); err != nil {
 				return err
 			}
 
+			if from == nil { // a later page has only the remaining keys
+				s.idleKeys.set(scan, idle, time.Now())
+			}
 			if last {
 				found.Next = &partition.Partition
 			}
@@ -118,6 +130,15 @@ func (s *Store) ScanPartitions(
 		})
 	})
 	return found, err
+}
+
+func scanPartitionsArgs(scan skipScan, plan skipPlan, lowerBound time.Time, from *Partition) []any {
+	if from == nil {
+		from = &afterAllPartitions
+	}
+
+	jobs := scannedJobs + plan.pages/pagesPerScannedJob
+	return []any{scan.channel, scan.priority, jobs, from.Tenant, from.Subqueue, maxScannedPartitions, cursorTime(Cursor{At: lowerBound}), plan.filters}
 }
 
 // Oldest is a time before which a channel and priority has no job that a claim could take.

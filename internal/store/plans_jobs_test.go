@@ -282,7 +282,7 @@ func (p *planTables) partitionPlans() map[string]planned {
 			bounds: map[string]string{partition: "ROW(next_attempt_at, id) > ROW("},
 		},
 		"survey": {
-			sql: p.store.sql(scanPartitionsSQL), args: []any{"EMAIL", 2, scannedJobs, afterAllPartitions.Tenant, "", maxScannedPartitions, cursorTime(Cursor{})}, walks: true,
+			sql: p.store.sql(scanPartitionsSQL), args: scanPartitionsArgs(skipScan{channel: "EMAIL", priority: 2}, skipPlan{}, time.Time{}, nil), walks: true,
 			reads: []string{"channel_states_pkey", due, partition}, bounds: map[string]string{partition: "subqueue) < "},
 		},
 		"oldest due": {

@@ -90,7 +90,7 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 	_, forms := p.store.formsQuery(nil, []string{"a"}, []string{" "}, true, 0)
 	plans := map[string]planned{
 		"claim":              {sql: p.store.sql(claimDeliveriesSQL), args: claim, reads: []string{ofEndpoint, key}, sorts: 1},
-		"search":             {sql: p.store.sql(dueEndpointsSQL), args: []any{start, planBatch}, reads: []string{due, ofEndpoint, tests, byID}},
+		"search":             {sql: p.store.sql(dueEndpointsSQL), args: []any{start, planBatch, false}, reads: []string{due, ofEndpoint, tests, byID}},
 		"endpoints":          {sql: p.store.sql(tenantEndpointsByIDSQL), args: []any{[]string{endpoint}}, reads: []string{byID}},
 		"fan out":            {sql: p.store.sql(fanOutRecordedSQL), args: []any{ids}, reads: []string{"notification_outcomes_pkey", "notifications_pkey", byName}},
 		"log":                {sql: p.store.sql(deliveryLogSQL), args: []any{endpoint, []int32{0, 2}, start, time.Now(), id, 50, nil}, reads: []string{log}, sorts: 1},

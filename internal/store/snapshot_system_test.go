@@ -70,7 +70,7 @@ func TestSystemLowerBoundSkipsTheDeadEntriesOfASnapshot(t *testing.T) {
 	b.enqueue(scannedJobs, `'b'`, `now() - interval '10 minutes'`) // late commits
 	at := lowerBound()
 	partitionScan := func(lowerBound time.Time) int {
-		return b.statementReads(scanPartitionsSQL, "EMAIL", 2, scannedJobs, afterAllPartitions.Tenant, "", maxScannedPartitions, cursorTime(Cursor{At: lowerBound}))
+		return b.statementReads(scanPartitionsSQL, scanPartitionsArgs(skipScan{channel: "EMAIL", priority: 2}, skipPlan{}, lowerBound, nil)...)
 	}
 	require.Greater(t, partitionScan(time.Time{}), deadRows)
 	require.Less(t, partitionScan(at), 200)

@@ -2888,7 +2888,7 @@ with recursive firsts (endpoint_id, due, size) as (
       from firsts f
      cross join lateral (
          select e.endpoint_id, e.next_attempt_at, octet_length(e.body) as size from "notifyq".webhook_deliveries e
-          where e.endpoint_id > f.endpoint_id and coalesce(e.published_at, e.parked_at) is null
+          where e.endpoint_id > f.endpoint_id and coalesce(e.published_at, e.parked_at) is null and e.next_attempt_at <= case when false::boolean then statement_timestamp() else 'infinity' end
           order by e.endpoint_id, e.next_attempt_at limit 1) e
 )
 select coalesce(greatest(extract(epoch from statement_timestamp() - min(f.due)) * 1000000, 0), 0)::bigint
@@ -3216,7 +3216,7 @@ with recursive newest as materialized (
       from firsts f
      cross join lateral (
          select e.endpoint_id, e.next_attempt_at, octet_length(e.body) as size from "notifyq".webhook_deliveries e
-          where e.endpoint_id > f.endpoint_id and coalesce(e.published_at, e.parked_at) is null
+          where e.endpoint_id > f.endpoint_id and coalesce(e.published_at, e.parked_at) is null and e.next_attempt_at <= case when $3::boolean then statement_timestamp() else 'infinity' end
           order by e.endpoint_id, e.next_attempt_at limit 1) e
 ), found as materialized (
     select d.endpoint_id, max(d.due) as due, coalesce(max(d.size), 0) as size, bool_or(d.is_test) as tested
@@ -3225,12 +3225,13 @@ with recursive newest as materialized (
             (select e.endpoint_id, e.next_attempt_at, 0, true from "notifyq".webhook_deliveries e where e.topic = 'webhook.test' and num_nonnulls(e.published_at, e.parked_at) = 0 and e.next_attempt_at <= statement_timestamp()
               order by e.endpoint_id limit $2)
             union all
-            select endpoint_id, due, size, false from firsts
-             where $1 = '-infinity'::timestamptz and (select count(*) from newest) = $2 and due <= statement_timestamp()) d
+            select endpoint_id, due, size, false from firsts where $1 = '-infinity'::timestamptz and (select count(*) from newest) = $2 and due <= statement_timestamp()) d
      group by d.endpoint_id
 )
 select f.endpoint_id, f.due, statement_timestamp(), coalesce(w.target, ''), w.enabled_at, w.target is null or w.disabled_at is not null,
-       f.size, f.tested
+       f.size, f.tested,
+       case when $1 = '-infinity'::timestamptz and (select count(*) from newest) = $2 and not $3::boolean
+            then (select count(*) from firsts where endpoint_id <> '' and due > statement_timestamp()) end
   from found f
   left join lateral (select w.target, w.enabled_at, w.disabled_at from "notifyq".tenant_endpoints w where w.id = f.endpoint_id offset 0) w on true;
 
@@ -5345,6 +5346,10 @@ select f.channel, q.waits_for, q.id
       where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) = (f.channel || chr(f.priority) || f.tenant || chr(1) || f.subqueue) and q.next_attempt_at <= statement_timestamp() + $5::bigint * interval '1 microsecond'
       order by q.next_attempt_at desc, q.id desc limit $6) q
  where q.waits_for in ('resolve', 'template');
+
+-- name: store.indexPagesSQL
+select case when current_setting('citus.version', true) is not null then 0
+            else coalesce(pg_relation_size(to_regclass('"notifyq".' || $1::text)) / current_setting('block_size')::int, 0) end;
 
 -- name: store.insertCommittedSQL
 with clock as materialized (
@@ -10426,14 +10431,17 @@ with recursive newest as materialized (
      cross join lateral (
          select q.tenant, q.subqueue, q.next_attempt_at
            from "notifyq".notification_queue q
-          where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) < ($1 || chr($2) || w.tenant || chr(1) || w.subqueue) and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) > $1 || chr($2) and q.next_attempt_at >= $7
+          where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) < ($1 || chr($2) || w.tenant || chr(1) || w.subqueue) and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) > $1 || chr($2)
+            and q.next_attempt_at between $7 and case when $8::boolean then statement_timestamp() else 'infinity' end
           order by (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) desc, q.next_attempt_at desc
           limit 1) f
      where w.step < $6::int
 )
-select n.tenant, n.subqueue, max(n.next_attempt_at), false from newest n group by n.tenant, n.subqueue
+select n.tenant, n.subqueue, max(n.next_attempt_at), false,
+       (select count(*) filter (where w.last_at > statement_timestamp()) from walk w having count(*) > 0 and not $8::boolean)
+  from newest n group by n.tenant, n.subqueue
 union all
-select f.tenant, f.subqueue, f.newest, f.step = $6::int
+select f.tenant, f.subqueue, f.newest, f.step = $6::int, null
   from (select w.tenant, w.subqueue, w.step,
                case when w.last_at <= statement_timestamp() then w.last_at
                     else (select q.next_attempt_at from "notifyq".notification_queue q

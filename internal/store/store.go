@@ -45,6 +45,7 @@ type schemaState struct {
 	formerSecret atomic.Pointer[Secret]   // likewise
 
 	largeGroups largeGroups
+	idleKeys    idleKeys
 	orderInUse  atomic.Bool
 
 	detected   atomic.Bool              // see Detect
