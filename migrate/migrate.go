@@ -53,6 +53,8 @@ type Options struct {
 
 	// Logger records progress, lock waits, and warnings of a newer schema or of excess privileges. Nil disables logging.
 	Logger *slog.Logger
+
+	finalScript
 }
 
 // runOptions are Options with their defaults, and the waits that tests shorten.
@@ -152,6 +154,14 @@ func up(ctx context.Context, pool *pgxpool.Pool, opts runOptions) (Result, error
 func (s *session) run(ctx context.Context) (from int, err error) {
 	if err := s.begin(ctx); err != nil {
 		return 0, err
+	}
+
+	installed, err := s.installScript(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if installed {
+		return 0, nil
 	}
 
 	from, err = s.lockIfPending(ctx)

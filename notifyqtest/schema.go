@@ -3,6 +3,7 @@ package notifyqtest
 import (
 	"context"
 	"crypto/rand"
+	_ "embed"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +16,9 @@ import (
 
 // dropTimeout makes a test that leaves a transaction open fail instead of hang.
 const dropTimeout = time.Minute
+
+//go:embed schema.sql
+var schemaScript string
 
 // NewSchema creates a migrated schema and returns its name, for ClientConfig.Schema and WorkerConfig.Schema. Each call
 // creates a separate schema, so tests can run in parallel.
@@ -31,7 +35,9 @@ func NewSchema(t testing.TB, pool *pgxpool.Pool) string {
 		}
 	})
 
-	if _, err := migrate.Up(t.Context(), pool, migrate.Options{Schema: name}); err != nil {
+	opts := migrate.Options{Schema: name}
+	*schema.ScriptOf(&opts) = schemaScript
+	if _, err := migrate.Up(t.Context(), pool, opts); err != nil {
 		t.Fatalf("notifyqtest: create a schema: %v", err)
 	}
 	return name

@@ -1,8 +1,12 @@
 package notifyqtest_test
 
 import (
+	"context"
+	"net"
+	"sync/atomic"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -50,4 +54,57 @@ func TestSchemaDefaultsToTheClients(t *testing.T) {
 	relayCfg.Schema = notifyq.DefaultSchema
 	_, err = notifyq.NewRelay(db.Pool, relayCfg)
 	require.ErrorContains(t, err, "must use the same schema")
+}
+
+// countingConn counts round trips, which are the writes that follow a response or start a connection.
+type countingConn struct {
+	net.Conn
+	trips   *atomic.Int64
+	waiting atomic.Bool
+}
+
+func (c *countingConn) Write(p []byte) (int, error) {
+	if !c.waiting.Swap(true) {
+		c.trips.Add(1)
+	}
+	return c.Conn.Write(p)
+}
+
+func (c *countingConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n > 0 {
+		c.waiting.Store(false)
+	}
+	return n, err
+}
+
+func TestNewSchemaTakesFewRoundTrips(t *testing.T) {
+	t.Parallel()
+	cfg, err := pgxpool.ParseConfig(dbtest.NewDatabase(t))
+	require.NoError(t, err)
+
+	var trips atomic.Int64
+	dial := cfg.ConnConfig.DialFunc
+	cfg.ConnConfig.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := dial(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		return &countingConn{Conn: conn, trips: &trips}, nil
+	}
+
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	t.Cleanup(pool.Close)
+
+	var citus bool
+	require.NoError(t, pool.QueryRow(t.Context(), "select current_setting('citus.version', true) is not null").Scan(&citus))
+	if citus {
+		t.Skip("Citus runs the migrations")
+	}
+
+	trips.Store(0)
+	notifyqtest.NewSchema(t, pool)
+	t.Logf("%d round trips", trips.Load())
+	require.LessOrEqual(t, trips.Load(), int64(20))
 }

@@ -103,6 +103,18 @@ savepoint step;
 -- name: migrate.schemaExistsSQL
 select exists (select from pg_catalog.pg_namespace where nspname = $1);
 
+-- name: migrate.scriptServesSQL
+select current_setting('citus.version', true) is null
+	   and not exists (select from pg_default_acl where defaclnamespace = 0 and pg_get_userbyid(defaclrole) = current_user)
+	   and current_setting('autovacuum_vacuum_cost_limit')::int < 2000
+	   and current_setting('vacuum_cost_limit')::int < 2000
+	   and current_setting('autovacuum_vacuum_scale_factor')::float8 > 0.005
+	   and current_setting('autovacuum_vacuum_insert_scale_factor')::float8 > 0.005
+	   and current_setting('server_version_num')::int >= $1
+	   and current_setting('server_encoding') = 'UTF8'
+	   and not current_setting('transaction_read_only')::boolean
+	   and has_database_privilege(current_database(), 'CREATE');
+
 -- name: migrate.tryLock.sql
 select pg_catalog.pg_try_advisory_xact_lock($1);
 
