@@ -22,6 +22,9 @@
 // If a digest or one of its items is right-to-left, each item's HTML gets its own dir and lang. They come from its html or body
 // tag, or else its file's language. Without either, the direction is that of most of its words.
 //
+// File names ignore case, and hidden files are skipped. A file can replace a block of its layout. A subchannel's own file is tried in
+// every suitable locale before its parent's.
+//
 // # Checks at scheduling
 //
 // Scheduling renders the branches that the job's own variables select, with and without an unsubscribe link. Jobs with the same
@@ -44,6 +47,13 @@
 // and line breaks in a span become spaces. Telegram's MarkdownV2 keeps its backslashes there. A message is for Telegram if it has
 // that channel, those limits or the member "telegram".
 //
+// In the part "json", the markup is not applied to a member whose name ends in "url", or to Telegram's reply_markup. In an email, line
+// breaks in a variable become spaces. A variable in cc, bcc or replyTo can hold several addresses only if it is the member's whole value.
+// The markup "markdown" adds no backslashes in a subject, a title, an email's headers or a push message's data.
+//
+// Where a value in a query may already be encoded, only one that cannot be is encoded: an email address, a phone number, a time with its
+// offset, padded base64, or a text such as "R&D". A variable that is a whole URL or a whole query is never changed.
+//
 // # HTML
 //
 // Conditional comments, <![if …]>, <?xml …?> and CDATA are kept. A variable in them cannot end the comment, unless it is printed
@@ -64,6 +74,11 @@
 //
 // Styles count if they are inline, or selected by element, class, ID or ancestor outside a media query.
 //
+// A file's HTML can be a whole document. A layout or a digest merges such documents into one, including their head elements. Anchors,
+// placeholders such as %unsubscribe_url%, and the links of a page with its own base element are not made absolute.
+//
+// .TextFromHTML keeps paragraphs, lists, table rows and alt texts, and writes a link as "label (URL)". It omits hidden elements.
+//
 // # Numbers and dates
 //
 // The number 1.0E7 becomes 10000000. Formatted numbers are exact up to 39 digits. money warns of a number such as 4900.0.
@@ -75,6 +90,12 @@
 //
 // In English, the styles from "short date" to "full date" give "3/5/30", "Mar 5, 2030", "March 5, 2030" and "Tuesday, March 5,
 // 2030". "datetime" gives "March 5, 2030 at 4:30 PM".
+//
+// A zero such as 0.00 is false in a condition. A function that needs a number also accepts a string such as "1", but two strings are
+// compared as text. A foreign currency is never shown with the symbol of the reader's own.
+//
+// Formats come from Unicode CLDR 48. If the reader's language is not the file's, a short or medium date becomes long. If the fixed text
+// UTC, GMT or Z follows a time and the job has no zone, the time is shown in UTC.
 //
 // # Digests
 //
@@ -98,12 +119,31 @@
 // characters. The newest item's push data is cut only if it leaves no room for one item. On a channel without limits, the list
 // has Telegram's.
 //
+// Beyond 20 attachments, the later items go into the next digest. A digest of plain items keeps the default summary if an item has neither
+// text nor HTML, or if its channel is not email and has no "digest" file.
+//
+// A digest that a user has chosen is split if its items differ in data, replyTo, the sender's address or a member of your own, unless that
+// member's name starts with "_". It does not use a template or layout that shows a variable for only some of its items. If it has plain
+// items and is too long, Prepare may be called again with another text and delivery key. If both calls return the same payload, the hook
+// has written its own summary, so the digest is not split.
+//
 // # Message size
 //
 // Telegram counts most emoji as two characters, and Slack counts "&amp;" as five. Most of Slack's other Block Kit limits also
 // apply.
 //
 // Whole lists or objects in "json" are never cut. A stored job that cannot be made to fit is passed to its provider unchanged.
+//
+// On CHAT and on your own channels, the markup "slack" or "telegram" selects that vendor's limits. So does a vendor's member in the payload.
+//
+// A message is shortened in these steps, until it fits:
+//  1. Visible variables are cut, but not below 100 characters. Those in a push message's data follow.
+//  2. The output of each range is cut.
+//  3. Variables are cut further, but not below 30 characters.
+//  4. Links of more than 500 characters are omitted, and the steps start again.
+//  5. On Slack, variables are cut still further, and shorter links are omitted.
+//
+// A Slack message with too many blocks first loses its dividers. It then keeps its first 48 blocks and its last.
 //
 // # SMS
 //
