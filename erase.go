@@ -45,6 +45,10 @@ func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, 
 // User deletes an address's unmatched reports, and reduces its suppressions to hashes, only if the address has no other
 // jobs.
 //
+// Operators' reasons keep a recipient that is shorter than 5 characters, has spaces, or has neither a digit nor one of
+// @#:_. The search for the address in other people's jobs covers the newest 10,000 for up to two seconds, and skips
+// stored content.
+//
 // The work runs in small transactions. Once a job has changed, Erase spends up to a minute on the audit log even if ctx
 // is cancelled.
 //

@@ -35,7 +35,8 @@ type Replayed = notifyqtype.Replayed
 //   - A device or address is removed if its latest event says so, or gives the device to another user. A later
 //     registration stays.
 //   - Finding the people to erase reads all jobs once for each call.
-//   - A purge starts again, and workers finish it.
+//   - An erasure spares data that is newer than it.
+//   - A purge starts again, and workers finish it. It fails if the tenant has newer jobs.
 //
 // When a job's events are published again, [TopicSent] keeps its ID, and [TopicRequestFinished] gets a new one.
 //

@@ -258,7 +258,8 @@ type ListParams struct {
 
 	// Search selects jobs by ID, idempotency key, user or any spelling of a recipient, and otherwise by key prefix or
 	// provider ID; see https://github.com/notifyq/notifyq/blob/main/docs/guides/investigate.md. A user matches in up to 50
-	// tenants. Search cannot be combined with Recipient or ProviderID.
+	// tenants, and a prefix matches up to 50 keys. A phone number needs 7 digits, and a plus sign on channels other than SMS.
+	// Search has up to 2,048 bytes, and cannot be combined with Recipient or ProviderID.
 	Search string
 }
 

@@ -41,11 +41,19 @@ const (
 // "State" or "Result" comes last, and counts only if the file has a known status in it. "Failed to send" and
 // "permanent-failure" are also failures, but "failed" with the severity "temporary" is like "deferred".
 //
+// The statuses have these effects:
+//
+//   - After delivered, opened, bounced or complained, a job counts as sent, whatever its other records say.
+//   - After sent, accepted, queued or processed, it counts as sent unless its latest record is a failure or unknown.
+//   - After failed, rejected or dropped, it is left for the workers.
+//   - After deferred, its other records decide.
+//
 // Without a status column, a record is ignored if a whole cell or value is a failure. So is a server's log line with
 // such a word outside quotes. In a Postfix or Sendmail log, a message counts as sent once it is queued, because the
 // server retries it itself.
 //
-// If a record has no time, its job counts as sent when it was due.
+// A record's first ISO 8601 time or Unix timestamp is the time of sending, in UTC by default. If a record has no time,
+// its job counts as sent when it was due.
 //
 // [docs/guides/restore.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/restore.md
 type ReplayParams struct {
