@@ -454,6 +454,8 @@ func checkPayloadLimits(limits map[Channel]int) error {
 // Fallback is a second message, which is sent if a notification (the primary) fails or misses a deadline. It is stored
 // as a separate job; see [docs/guides/digests.md].
 //
+// It inherits the primary's tenant, user, group, category, time zone, priority, attempt limit and OnAmbiguous.
+//
 // The recipient can get both only after an attempt with an unknown outcome, which [AmbiguousPark] rules out, or with
 // [Policy.FallbackOnUndelivered].
 //

@@ -43,6 +43,9 @@ type Policy struct {
 // CategoryLimit allows each recipient of a tenant at most Max notifications of the category in any sliding Window,
 // across all workers.
 //
+// A job counts once, at the time of its latest attempt, even if that attempt failed. If Window is made longer, it may miss
+// the attempts from before the old window.
+//
 // If many jobs wait for one recipient, an opening checks only the oldest: about twice Max, plus 16. The others are on a
 // waitlist, which a newer job cannot overtake. Their NextAttemptAt is the latest time of their next check. Jobs with a
 // fallback, fallbacks and retries that are assigned to a provider never join a waitlist, so every opening checks them.

@@ -58,7 +58,8 @@ type Config struct {
 	ProviderChannels map[string][]notifyq.Channel
 
 	// SESTopics are the ARNs of the SNS topics that may deliver Amazon SES events. The handler confirms their
-	// subscriptions automatically.
+	// subscriptions automatically. An identity's feedback notifications also work, but they lack the job's ID, so they
+	// cannot prevent a duplicate after a timeout.
 	SESTopics []string `json:"-"`
 
 	// ResendSecrets are webhook signing secrets, which start with "whsec_".

@@ -5,6 +5,12 @@
 //
 //	mux.Handle("/unsubscribe/", unsubscribe.Handler(client, unsubscribe.Options{}))
 //
+// A link is encrypted with a secret in the schema, so rotating encryption keys does not affect it. It holds a keyed hash of the
+// address, and works after its job was deleted or erased. The new suppression then has only that hash.
+//
+// A payload can contain the placeholder {{unsubscribe_url}} up to 100 times. An HTML editor may percent-encode it, add spaces
+// or save it as http://{{unsubscribe_url}}/. Those forms also work if they are the whole href.
+//
 // The link is the only credential. Do not put the handler behind authentication, CSRF protection or a redirect.
 package unsubscribe
 
