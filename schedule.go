@@ -459,6 +459,10 @@ func checkPayloadLimits(limits map[Channel]int) error {
 // The recipient can get both only after an attempt with an unknown outcome, which [AmbiguousPark] rules out, or with
 // [Policy.FallbackOnUndelivered].
 //
+// A fallback counts against its own channel's budget and usage, but the pair counts once against a category's limit. The fallback
+// of a sensitive job is sensitive too. That of a retracted or read notice is not sent. If a user has several devices, only the
+// newest device's job has a FallbackID. SendNow on the primary starts After again, and on the fallback it ends the wait.
+//
 // [docs/guides/digests.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/digests.md
 type Fallback struct {
 	// After is the deadline, counted from the primary's due time. The default and maximum is [Horizon], so by default
