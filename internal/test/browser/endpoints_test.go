@@ -20,6 +20,7 @@ func TestReloadAndSecondTabRotateASecretOnce(t *testing.T) {
 
 	page := base + "webhooks/erp?tenant=wholesale"
 	stale := secondTab(t, tab, page)
+	do(t, stale, chromedp.Click(`#refreshing`)) // like a hidden tab; a refresh would replace the form during a click
 	do(t, tab, chromedp.Navigate(page), press)
 	require.Contains(t, got(t, tab, chromedp.Text(`main`)), "whsec_")
 	rotated := secret()
