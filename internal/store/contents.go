@@ -286,8 +286,7 @@ func (s *Store) addSensitive(ctx context.Context, tx Querier, jobs []NewJob, res
 		return nil
 	}
 
-	_, err := tx.Exec(ctx, s.sql(addSensitiveSQL), uuids(ids), payloads)
-	return err
+	return s.queryWithForcedPlan(ctx, tx, s.sql(addSensitiveSQL), []any{uuids(ids), payloads}, skipRows)
 }
 
 var sensitivePayloadSQL = register(`

@@ -119,7 +119,7 @@ func (s *Store) addFallbacks(ctx context.Context, tx Querier, jobs []NewJob, res
 		return nil
 	}
 
-	return query(ctx, tx, s.sql(addFallbacksSQL), fallbackColumns.args(fallbacks), func(rows pgx.Rows) error {
+	return s.queryWithForcedPlan(ctx, tx, s.sql(addFallbacksSQL), fallbackColumns.args(fallbacks), func(rows pgx.Rows) error {
 		var primary, fallback uuid.UUID
 		_, err := pgx.ForEachRow(rows, []any{&primary, &fallback}, func() error {
 			inserted[resultIndex(primary)].FallbackID = fallback

@@ -81,66 +81,66 @@ var jobColumns = `
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)`
 
-// IS NOT DISTINCT FROM cannot use an index, which stops the planner from scanning all of a tenant's jobs. The
-// plan is not forced: if the planner believes that an index is empty, a lookup scans all of it, and it
-// may scan a whole table until the next ANALYZE.
+// joinJobStateSQL looks up the queue row and the outcome of each job n. With "=", the planner may scan a queue that it
+// believes to be empty; see forcePlansSQL.
+const joinJobStateSQL = `
+  left join @notification_queue q on q.id = any(array[n.id])
+  left join @notification_outcomes o on o.id = any(array[n.id])`
+
+// IS NOT DISTINCT FROM cannot use an index, which stops the planner from scanning all of a tenant's jobs.
 var jobsSQL = register(`
 select` + jobColumns + `
-  from @notifications n
-  left join @notification_queue q on q.id = n.id
-  left join @notification_outcomes o on o.id = n.id
+  from @notifications n` + joinJobStateSQL + `
  where n.id = any($1::uuid[]) and ($2::text is null or n.tenant is not distinct from $2)`)
 
 var jobByKeySQL = register(`
 select` + jobColumns + `
-  from @notifications n
-  left join @notification_queue q on q.id = n.id
-  left join @notification_outcomes o on o.id = n.id
+  from @notifications n` + joinJobStateSQL + `
  where n.tenant = $1 and n.idempotency_key = $2`)
 
+// Without the CTE, the planner would avoid the sort by scanning the primary key.
 var jobsByKeySQL = register(`
+with found as materialized (
+    select n.id from @notifications n where n.idempotency_key = $1
+)
 select` + jobColumns + `
-  from @notifications n
-  left join @notification_queue q on q.id = n.id
-  left join @notification_outcomes o on o.id = n.id
- where n.idempotency_key = $1
- order by n.id desc
+  from found f
+  join @notifications n on n.id = any(array[f.id])` + joinJobStateSQL + `
+ order by f.id desc
  limit 1000`)
 
 // Keys sort bytewise, so a prefix is an index range. The inner limit bounds the scan when filtering by tenant.
 var jobsByPrefixSQL = register(`
 with found as materialized (
-    select k.id
-      from (select n.id, n.tenant from @notifications n where n.idempotency_key >= $1 and n.idempotency_key < $2
+    select k.*
+      from (select n.id, n.idempotency_key, n.tenant from @notifications n where n.idempotency_key >= $1 and n.idempotency_key < $2
              order by n.idempotency_key, n.tenant limit 10000) k
      where $3::text is null or k.tenant = $3
      limit 50
 )
 select` + jobColumns + `
   from found f
-  join @notifications n on n.id = any(array[f.id])
-  left join @notification_queue q on q.id = n.id
-  left join @notification_outcomes o on o.id = n.id
- order by n.idempotency_key, n.tenant`)
+  join @notifications n on n.id = any(array[f.id])` + joinJobStateSQL + `
+ order by f.idempotency_key, f.tenant`)
 
 // Jobs returns jobs by ID, in any order. A nil tenant means all tenants.
 func (s *Store) Jobs(ctx context.Context, q Querier, tenant *string, ids ...uuid.UUID) ([]Job, error) {
-	return collectJobs(ctx, q, s.sql(jobsSQL), uuids(ids), tenant)
+	return s.collectJobs(ctx, q, s.sql(jobsSQL), uuids(ids), tenant)
 }
 
 // JobByKey returns the job with an idempotency key, if any.
 func (s *Store) JobByKey(ctx context.Context, q Querier, tenant, key string) ([]Job, error) {
-	return collectJobs(ctx, q, s.sql(jobByKeySQL), tenant, key)
+	return s.collectJobs(ctx, q, s.sql(jobByKeySQL), tenant, key)
 }
 
 // JobsByKey returns all tenants' jobs with an idempotency key, newest first.
 func (s *Store) JobsByKey(ctx context.Context, q Querier, key string) ([]Job, error) {
-	return collectJobs(ctx, q, s.sql(jobsByKeySQL), key)
+	return s.collectJobs(ctx, q, s.sql(jobsByKeySQL), key)
 }
 
 // JobsByPrefix returns the first 50 jobs whose keys start with prefix, in key order. A nil tenant means all tenants.
 func (s *Store) JobsByPrefix(ctx context.Context, q Querier, prefix string, tenant *string) ([]Job, error) {
-	return collectJobs(ctx, q, s.sql(jobsByPrefixSQL), prefix, prefix+"\U0010ffff", tenant)
+	return s.collectJobs(ctx, q, s.sql(jobsByPrefixSQL), prefix, prefix+"\U0010ffff", tenant)
 }
 
 var allRecipientsSQL = register(`select n.id, n.recipient, n.recipient_key, coalesce(n.user_id, '') from @notifications n`)
@@ -167,8 +167,8 @@ func (s *Store) JobsByRecipient(ctx context.Context, q Querier, matches func(rec
 	return s.Jobs(ctx, q, nil, ids...)
 }
 
-func collectJobs(ctx context.Context, q Querier, sql string, args ...any) ([]Job, error) {
-	return collect(ctx, q, sql, args, func(row pgx.CollectableRow) (Job, error) {
+func (s *Store) collectJobs(ctx context.Context, q Querier, sql string, args ...any) ([]Job, error) {
+	return collectWithForcedPlan(ctx, s, q, sql, args, func(row pgx.CollectableRow) (Job, error) {
 		var j Job
 		err := j.scan(row)
 		return j, err
@@ -462,9 +462,7 @@ select {operation_id}, 'reveal', tenant, id, $3, $4 from seen`)
 
 var revealSQL = register(`
 select` + jobColumns + `, ` + visiblePayloadSQL + `
-  from @notifications n
-  left join @notification_queue q on q.id = n.id
-  left join @notification_outcomes o on o.id = n.id
+  from @notifications n` + joinJobStateSQL + `
  where n.id = $1`)
 
 // Revealed is a job with its payload.

@@ -277,9 +277,7 @@ with job as materialized (
       from (select {entry}, {candidate} as candidate from {walk} limit $2) page
      cross join lateral (
          select` + jobColumns + `
-           from @notifications n
-           left join @notification_queue q on q.id = n.id
-           left join @notification_outcomes o on o.id = n.id
+           from @notifications n` + joinJobStateSQL + `
           where n.id = page.id
             and ($4::text is null or n.tenant is not distinct from $4)
             and ($5::text is null or {recipient} is not distinct from $5)

@@ -114,10 +114,8 @@ func (s *Store) applyChange(ctx context.Context, q Querier, st statement, args .
 	}
 
 	var n int
-	if err := q.QueryRow(ctx, s.sql(st), args...).Scan(&n); err != nil {
-		return false, err
-	}
-	return n > 0, nil
+	err := s.Query(ctx, q, s.sql(st), args, func(rows pgx.Rows) error { return scanOptional(rows, &n) })
+	return n > 0, err
 }
 
 // A claimed job belongs to its worker, so cancelling it only sets cancel_reason. endedSQL and retrySQL respect the mark, and
@@ -136,8 +134,7 @@ select {operation_id}, 'cancel', tenant, id, $2, $3 from marked`)
 
 // LockJob locks a job until the transaction ends, if it is unfinished.
 func (s *Store) LockJob(ctx context.Context, q Querier, id uuid.UUID) error {
-	_, err := q.Exec(ctx, s.sql(lockJobSQL), pgUUID(id))
-	return err
+	return s.queryWithForcedPlan(ctx, q, s.sql(lockJobSQL), []any{pgUUID(id)}, skipRows)
 }
 
 // RequestCancel is like LockJob, but also marks the job if it is claimed.
@@ -146,8 +143,7 @@ func (s *Store) RequestCancel(ctx context.Context, q Querier, id uuid.UUID, by n
 		return err
 	}
 
-	_, err := q.Exec(ctx, s.sql(requestCancelSQL), pgUUID(id), by.Actor, by.Reason)
-	return err
+	return s.queryWithForcedPlan(ctx, q, s.sql(requestCancelSQL), []any{pgUUID(id), by.Actor, by.Reason}, skipRows)
 }
 
 var cancelJobsSQL = register(`select cancelled from @cancel_jobs($1::uuid[], $2::text)`)

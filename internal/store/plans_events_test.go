@@ -88,7 +88,6 @@ func (p *planTables) endpointPlans(name string) map[string]planned {
 
 // samplePlans measure the queue and the outbox.
 func (p *planTables) samplePlans() map[string]planned {
-	lag := []string{"notification_queue_due", "Seq Scan on channel_states"} // some rows at most
 	return map[string]planned{
 		"outbox": {
 			sql: p.store.sql(outboxSQL), args: []any{EventCap, []int32{1, 3, 10}}, most: 3 * EventCap, walks: true, sorts: 1, // of endpoints
@@ -121,7 +120,7 @@ func (p *planTables) samplePlans() map[string]planned {
 			sql: p.store.sql(outcomesSQL), args: []any{nil, nil, micros(time.Minute), nil, outcomesCap}, sorts: 1,
 			reads: []string{"outcome_minutes_pkey"}, bounds: map[string]string{"outcome_minutes_pkey": "minute >= "},
 		},
-		"lag": {sql: p.store.sql(lagSQL), free: true, walks: true, reads: lag},
+		"lag": {sql: p.store.sql(lagSQL), walks: true, reads: []string{"notification_queue_due", "channel_states_pkey"}},
 	}
 }
 

@@ -111,11 +111,11 @@ func (p *planTables) readPlans() map[string]planned {
 	}
 	many, none := "many", (*string)(nil)
 	return map[string]planned{
-		"jobs":             {sql: p.store.sql(jobsSQL), args: []any{uuids(p.ids()), none}, free: true, reads: job()},
-		"jobs of a tenant": {sql: p.store.sql(jobsSQL), args: []any{uuids(p.ids()), many}, free: true, reads: job()},
-		"one job":          {sql: p.store.sql(jobsSQL), args: []any{uuids(p.ids()[:1]), none}, free: true, reads: job()},
+		"jobs":             {sql: p.store.sql(jobsSQL), args: []any{uuids(p.ids()), none}, reads: job()},
+		"jobs of a tenant": {sql: p.store.sql(jobsSQL), args: []any{uuids(p.ids()), many}, reads: job()},
+		"one job":          {sql: p.store.sql(jobsSQL), args: []any{uuids(p.ids()[:1]), none}, reads: job()},
 		"by key": {
-			sql: p.store.sql(jobByKeySQL), args: []any{"", "k1000"}, free: true,
+			sql: p.store.sql(jobByKeySQL), args: []any{"", "k1000"},
 			reads: []string{"notifications_idempotency", "notification_queue_pkey", "notification_outcomes_pkey"},
 		},
 		"attempts": {

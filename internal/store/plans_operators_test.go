@@ -293,10 +293,10 @@ func (p *planTables) explainPlans() map[string]planned {
 		"reveal":         {sql: p.store.sql(revealSQL), args: []any{id}, reads: []string{"notifications_pkey", "notification_queue_pkey", "notification_outcomes_pkey"}},
 		"render state":   {sql: p.store.sql(renderStateSQL), args: []any{id}, reads: []string{"notifications_pkey", "notification_queue_pkey", "notification_outcomes_pkey"}},
 		"keys that begin alike": {
-			sql: p.store.sql(jobsByPrefixSQL), args: []any{"k1000", "k1000\U0010ffff", nil}, free: true, sorts: 1,
+			sql: p.store.sql(jobsByPrefixSQL), args: []any{"k1000", "k1000\U0010ffff", nil}, sorts: 1,
 			reads: []string{"notifications_idempotency", "notifications_pkey", "notification_queue_pkey", "notification_outcomes_pkey"},
 		},
-		"a key of every tenant": {sql: p.store.sql(jobsByKeySQL), args: []any{"k1000"}, free: true, sorts: 1, reads: []string{"notifications_idempotency", "notification_queue_pkey", "notification_outcomes_pkey"}},
+		"a key of every tenant": {sql: p.store.sql(jobsByKeySQL), args: []any{"k1000"}, sorts: 1, reads: []string{"notifications_idempotency", jobByID, "notification_queue_pkey", "notification_outcomes_pkey"}},
 	}
 }
 

@@ -29,6 +29,7 @@ type planTables struct {
 	// Start positions of job and event claims.
 	low, lowEvent Cursor
 	little        bool // the tables are nearly empty, or their statistics say so
+	analyzed      bool // the statistics describe a filled queue, so checkStale has a cost to compare with
 }
 
 const smallRows = 5_000

@@ -23,6 +23,10 @@ type planned struct {
 	free bool
 	// hashed runs after hashedSQL, and merged after mergedSQL.
 	hashed, merged bool
+	// function means that it calls an SQL function that reads the queue.
+	function bool
+	// statistics is one of staleStatistics, or empty. Only checkStale sets it.
+	statistics string
 	// reads lists exactly the indexes that the plan must use.
 	reads []string
 	// bounds maps an index to text that its index condition must contain.
@@ -63,6 +67,9 @@ func (p *planTables) check(t *testing.T, stage string, statements map[string]pla
 func (p *planTables) checkOne(t *testing.T, s planned, mode string) {
 	t.Helper()
 	plan := p.explain(t, s, mode)
+	if p.analyzed {
+		p.checkStale(t, s, mode, plan)
+	}
 	if p.little && s.free {
 		return
 	}
@@ -144,6 +151,10 @@ func (p *planTables) pages(t *testing.T, s planned, mode string) int {
 
 func (s planned) explain(t *testing.T, tx pgx.Tx, mode string) dbtest.Plan {
 	t.Helper()
+	if s.statistics != "" {
+		_, err := tx.Exec(t.Context(), s.statistics)
+		require.NoError(t, err)
+	}
 	if !s.free {
 		_, err := tx.Exec(t.Context(), forcePlansSQL)
 		require.NoError(t, err)
@@ -191,6 +202,8 @@ func TestSystemPlansOnSmallTables(t *testing.T) {
 	p.little = true
 	p.checkFilled(t, smallRows)
 	p.checkPlanModesDiffer(t)
+	t.Run("all statements with stale statistics", p.checkAllStatementsStale)
+	p.check(t, "functions", p.functionPlans())
 	p.checkFeatures(t)
 }
 
@@ -198,6 +211,7 @@ func (p *planTables) checkFilled(t *testing.T, rows int) {
 	p.fillEmpty(t, rows)
 	p.analyze(t)
 	p.claim(t)
+	p.analyzed = true
 	p.checkAll(t, "analyzed")
 }
 

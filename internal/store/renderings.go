@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"time"
 
 	"github.com/google/uuid"
@@ -93,19 +92,15 @@ type RenderState struct {
 }
 
 var renderStateSQL = register(`
-select o.status is not distinct from {sent}, coalesce(o.first_attempt_at, q.first_attempt_at), n.unread_items, o.rendering
-  from @notifications n
-  left join @notification_queue q on q.id = n.id
-  left join @notification_outcomes o on o.id = n.id
+select true, o.status is not distinct from {sent}, coalesce(o.first_attempt_at, q.first_attempt_at), n.unread_items, o.rendering
+  from @notifications n` + joinJobStateSQL + `
  where n.id = $1`)
 
 // RenderState returns the zero value if the job does not exist.
 func (s *Store) RenderState(ctx context.Context, q Querier, id uuid.UUID) (RenderState, error) {
-	r := RenderState{Exists: true}
-	row := q.QueryRow(ctx, s.sql(renderStateSQL), pgUUID(id))
-	err := row.Scan(&r.Sent, timeScanner{&r.FirstAttemptAt}, &r.Unread, &r.Rendering)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return RenderState{}, nil
-	}
+	var r RenderState
+	err := s.Query(ctx, q, s.sql(renderStateSQL), []any{pgUUID(id)}, func(rows pgx.Rows) error {
+		return scanOptional(rows, &r.Exists, &r.Sent, timeScanner{&r.FirstAttemptAt}, &r.Unread, &r.Rendering)
+	})
 	return r, err
 }

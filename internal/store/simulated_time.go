@@ -199,7 +199,8 @@ select count(*)
  where q.channel = any($1)
    and (q.status = {processing} or q.next_attempt_at <= statement_timestamp() + $2::bigint * interval '1 microsecond'
         or q.waits_for = 'fallback' and q.next_attempt_at <= statement_timestamp() + interval '1 second'
-           and not exists (select from @notifications n join @notification_queue p on p.id = n.fallback_for where n.id = q.id))
+           and not exists (select from @notifications n where n.id = q.id
+                              and exists (select from @notification_queue p where p.id = n.fallback_for offset 0)))
    and not ` + pausedSQL("q.channel") + `
    and (q.status = {processing} or q.channel || ' ' || (q.priority = {high})::text || ' ' || q.tenant <> all($3::text[])
         and q.channel || ' ' || (q.priority = {high})::text || ' ' || chr(10) <> all($3::text[])

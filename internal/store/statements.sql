@@ -2297,7 +2297,8 @@ delete from "notifyq".holds h using (
 -- name: store.closeWaitlistSQL
 delete from "notifyq".category_usage u
  where u.job_id = $1 and (u.used_at = $2) is true and not exists (select from "notifyq".notification_queue q
-          where q.status = 0 and q.channel = $3 and q.priority = $4 and q.next_attempt_at = $5
+          where q.status = 0 and q.channel = $3 and q.priority = $4
+            and q.next_attempt_at between $5 and $5
             and (q.expires_at is null or q.expires_at > statement_timestamp())
             and (select encode(substr(sha256(convert_to(concat_ws(chr(10), n.tenant, n.category, n.recipient_key, n.recipient,
                                                            coalesce(n.time_zone, ''), n.channel, n.priority), 'UTF8')), 1, 16), 'hex')::uuid from "notifyq".notifications n where n.id = q.id) = $1 offset 0);
@@ -3253,7 +3254,8 @@ select count(*)
  where q.channel = any($1)
    and (q.status = 1 or q.next_attempt_at <= statement_timestamp() + $2::bigint * interval '1 microsecond'
         or q.waits_for = 'fallback' and q.next_attempt_at <= statement_timestamp() + interval '1 second'
-           and not exists (select from "notifyq".notifications n join "notifyq".notification_queue p on p.id = n.fallback_for where n.id = q.id))
+           and not exists (select from "notifyq".notifications n where n.id = q.id
+                              and exists (select from "notifyq".notification_queue p where p.id = n.fallback_for offset 0)))
    and not exists (select from "notifyq".channel_states c where c.channel between split_part(q.channel, '.', 1) and q.channel and starts_with(q.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
    and (q.status = 1 or q.channel || ' ' || (q.priority = 3)::text || ' ' || q.tenant <> all($3::text[])
         and q.channel || ' ' || (q.priority = 3)::text || ' ' || chr(10) <> all($3::text[])
@@ -3873,7 +3875,8 @@ with keys as materialized (
      cross join lateral (
          select u.job_id from "notifyq".category_usage u
           where u.job_id = k.id and (u.used_at = w.used_at) is true and not exists (select from "notifyq".notification_queue q
-          where q.status = 0 and q.channel = k.channel and q.priority = k.priority and q.next_attempt_at = w.keep_until
+          where q.status = 0 and q.channel = k.channel and q.priority = k.priority
+            and q.next_attempt_at between w.keep_until and w.keep_until
             and (q.expires_at is null or q.expires_at > statement_timestamp())
             and (select encode(substr(sha256(convert_to(concat_ws(chr(10), n.tenant, n.category, n.recipient_key, n.recipient,
                                                            coalesce(n.time_zone, ''), n.channel, n.priority), 'UTF8')), 1, 16), 'hex')::uuid from "notifyq".notifications n where n.id = q.id) = k.id offset 0)
@@ -6220,8 +6223,8 @@ select
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)
   from "notifyq".notifications n
-  left join "notifyq".notification_queue q on q.id = n.id
-  left join "notifyq".notification_outcomes o on o.id = n.id
+  left join "notifyq".notification_queue q on q.id = any(array[n.id])
+  left join "notifyq".notification_outcomes o on o.id = any(array[n.id])
  where n.tenant = $1 and n.idempotency_key = $2;
 
 -- name: store.jobEventSQL
@@ -6257,6 +6260,9 @@ insert into "notifyq".notifications (id, scheduled_at, created_at, legacy, tenan
 on conflict (tenant, idempotency_key) do nothing returning 1;
 
 -- name: store.jobsByKeySQL
+with found as materialized (
+    select n.id from "notifyq".notifications n where n.idempotency_key = $1
+)
 select
        n.id, coalesce(o.status, q.status, 0), n.tenant, coalesce(n.masked_key, n.idempotency_key), n.recipient, n.channel, n.priority,
        coalesce(o.attempt_count, q.attempt_count, 0), coalesce(o.max_attempts, q.max_attempts, n.max_attempts),
@@ -6266,17 +6272,17 @@ select
        case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, coalesce(q.waits_for, ''), coalesce(n.delivery_state, ''), n.delivery_state_at,
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)
-  from "notifyq".notifications n
-  left join "notifyq".notification_queue q on q.id = n.id
-  left join "notifyq".notification_outcomes o on o.id = n.id
- where n.idempotency_key = $1
- order by n.id desc
+  from found f
+  join "notifyq".notifications n on n.id = any(array[f.id])
+  left join "notifyq".notification_queue q on q.id = any(array[n.id])
+  left join "notifyq".notification_outcomes o on o.id = any(array[n.id])
+ order by f.id desc
  limit 1000;
 
 -- name: store.jobsByPrefixSQL
 with found as materialized (
-    select k.id
-      from (select n.id, n.tenant from "notifyq".notifications n where n.idempotency_key >= $1 and n.idempotency_key < $2
+    select k.*
+      from (select n.id, n.idempotency_key, n.tenant from "notifyq".notifications n where n.idempotency_key >= $1 and n.idempotency_key < $2
              order by n.idempotency_key, n.tenant limit 10000) k
      where $3::text is null or k.tenant = $3
      limit 50
@@ -6292,9 +6298,9 @@ select
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)
   from found f
   join "notifyq".notifications n on n.id = any(array[f.id])
-  left join "notifyq".notification_queue q on q.id = n.id
-  left join "notifyq".notification_outcomes o on o.id = n.id
- order by n.idempotency_key, n.tenant;
+  left join "notifyq".notification_queue q on q.id = any(array[n.id])
+  left join "notifyq".notification_outcomes o on o.id = any(array[n.id])
+ order by f.idempotency_key, f.tenant;
 
 -- name: store.jobsSQL
 select
@@ -6307,8 +6313,8 @@ select
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)
   from "notifyq".notifications n
-  left join "notifyq".notification_queue q on q.id = n.id
-  left join "notifyq".notification_outcomes o on o.id = n.id
+  left join "notifyq".notification_queue q on q.id = any(array[n.id])
+  left join "notifyq".notification_outcomes o on o.id = any(array[n.id])
  where n.id = any($1::uuid[]) and ($2::text is null or n.tenant is not distinct from $2);
 
 -- name: store.joinWaitlistSQL
@@ -6512,8 +6518,8 @@ with job as materialized (
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)
            from "notifyq".notifications n
-           left join "notifyq".notification_queue q on q.id = n.id
-           left join "notifyq".notification_outcomes o on o.id = n.id
+  left join "notifyq".notification_queue q on q.id = any(array[n.id])
+  left join "notifyq".notification_outcomes o on o.id = any(array[n.id])
           where n.id = page.id
             and ($4::text is null or n.tenant is not distinct from $4)
             and ($5::text is null or {recipient} is not distinct from $5)
@@ -7087,7 +7093,8 @@ select k.id, q.id from unnest($1::uuid[]) k (id)
       where u.job_id = k.id and (u.used_at <= statement_timestamp() + $2::bigint * interval '1 microsecond') is true
         and u.keep_until > statement_timestamp() offset 0) w
  cross join lateral (select q.id from "notifyq".notification_queue q
-          where q.status = 0 and q.channel = split_part(w.channel, ' ', 1) and q.priority = split_part(w.channel, ' ', 2)::smallint and q.next_attempt_at = w.keep_until
+          where q.status = 0 and q.channel = split_part(w.channel, ' ', 1) and q.priority = split_part(w.channel, ' ', 2)::smallint
+            and q.next_attempt_at between w.keep_until and w.keep_until
             and (q.expires_at is null or q.expires_at > statement_timestamp())
             and (select encode(substr(sha256(convert_to(concat_ws(chr(10), n.tenant, n.category, n.recipient_key, n.recipient,
                                                            coalesce(n.time_zone, ''), n.channel, n.priority), 'UTF8')), 1, 16), 'hex')::uuid from "notifyq".notifications n where n.id = q.id) = k.id order by q.next_attempt_at, q.id limit 1) q;
@@ -9276,7 +9283,8 @@ with list as materialized (
     select u.job_id from "notifyq".category_usage u where u.job_id = $1 and (u.used_at = $2) is true for update skip locked
 ), mine as materialized (
     select q.id from "notifyq".notification_queue q
-          where q.status = 0 and q.channel = $3 and q.priority = $4 and q.next_attempt_at = $5
+          where q.status = 0 and q.channel = $3 and q.priority = $4
+            and q.next_attempt_at between $5 and $5
             and (q.expires_at is null or q.expires_at > statement_timestamp())
             and (select encode(substr(sha256(convert_to(concat_ws(chr(10), n.tenant, n.category, n.recipient_key, n.recipient,
                                                            coalesce(n.time_zone, ''), n.channel, n.priority), 'UTF8')), 1, 16), 'hex')::uuid from "notifyq".notifications n where n.id = q.id) = $1 and exists (select from list)
@@ -9484,10 +9492,10 @@ select {result} from gone s;
 delete from "notifyq".workers where id = $1;
 
 -- name: store.renderStateSQL
-select o.status is not distinct from 2, coalesce(o.first_attempt_at, q.first_attempt_at), n.unread_items, o.rendering
+select true, o.status is not distinct from 2, coalesce(o.first_attempt_at, q.first_attempt_at), n.unread_items, o.rendering
   from "notifyq".notifications n
-  left join "notifyq".notification_queue q on q.id = n.id
-  left join "notifyq".notification_outcomes o on o.id = n.id
+  left join "notifyq".notification_queue q on q.id = any(array[n.id])
+  left join "notifyq".notification_outcomes o on o.id = any(array[n.id])
  where n.id = $1;
 
 -- name: store.renewEventsSQL
@@ -10363,8 +10371,8 @@ select
        n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at), case when n.sensitive then 'null' else n.payload end, (n.on_ambiguous >= 4 and n.erased_at is null) and n.sensitive is null
   from "notifyq".notifications n
-  left join "notifyq".notification_queue q on q.id = n.id
-  left join "notifyq".notification_outcomes o on o.id = n.id
+  left join "notifyq".notification_queue q on q.id = any(array[n.id])
+  left join "notifyq".notification_outcomes o on o.id = any(array[n.id])
  where n.id = $1;
 
 -- name: store.revivedDevicesSQL

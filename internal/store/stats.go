@@ -85,7 +85,8 @@ func (s *Store) Stats(ctx context.Context, q Querier) (notifyqtype.Stats, error)
 	}
 
 	var lagMicros int64
-	if err := q.QueryRow(ctx, s.sql(lagSQL)).Scan(&lagMicros); err != nil {
+	err = s.Query(ctx, q, s.sql(lagSQL), nil, func(rows pgx.Rows) error { return scanOptional(rows, &lagMicros) })
+	if err != nil {
 		return stats, err
 	}
 

@@ -219,9 +219,11 @@ func (s *Store) DueWaitlists(ctx context.Context, pool *pgxpool.Pool, limit int)
 	return due, err
 }
 
-// onWaitlistSQL selects the jobs of a waitlist. Other waitlists can have the same end.
+// onWaitlistSQL selects the jobs of a waitlist. Other waitlists can have the same end. With "=" for the end, only the ID
+// would order the jobs, and the planner could scan the primary key of a queue that it believes to be empty.
 const onWaitlistSQL = `from @notification_queue q
-          where q.status = {pending} and q.channel = {list_channel} and q.priority = {list_priority} and q.next_attempt_at = {list_end}
+          where q.status = {pending} and q.channel = {list_channel} and q.priority = {list_priority}
+            and q.next_attempt_at between {list_end} and {list_end}
             and (q.expires_at is null or q.expires_at > statement_timestamp())
             and (select ` + waitlistKeySQL + ` from @notifications n where n.id = q.id) = {list_key}`
 
