@@ -1,12 +1,15 @@
 package users
 
 import (
+	"log/slog"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 )
@@ -149,4 +152,80 @@ func TestRepeatedSignUpIsReadOnce(t *testing.T) {
 	signUp("eve@example.com", 1)
 	_, err := s.Get(s.ctx, "eve")
 	require.NoError(t, err)
+}
+
+func TestErasureReadsFewPagesOfOtherUsersRequests(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	s := newGrowingSite(t, Via{Channel: Inbox})
+	require.NoError(t, dbtest.DisableAutovacuum(s.ctx, s.db.Pool, s.db.Schema))
+	exec := func(sql string, args ...any) {
+		_, err := s.db.Fixture(s.ctx, s.qualify(sql), args...)
+		require.NoError(t, err)
+	}
+
+	// Every hundredth request is for a list, and as many bring a new user.
+	addOthers := func(from, to int) {
+		exec(`
+insert into @notice_requests (id, created_at, next_attempt_at, priority, replaces, tenant, idempotency_key, category, template,
+                              user_ids, new_users, options)
+select gen_random_uuid(), now(), now(), 2, false, 'acme', md5(name), 'news', 'news', case i % 100 when 0 then array[name, 'bob'] else array[name] end,
+       case i % 100 when 1 then jsonb_build_array(jsonb_build_object('id', name)) end, '{}'
+  from generate_series($1::int, $2::int) i, concat('user', i) name`, from, to)
+	}
+
+	// Each request has eve in another place.
+	addHers := func() {
+		exec(`select @notify_json(jsonb_build_object('tenant', 'acme', 'idempotencyKey', gen_random_uuid(), 'category', 'news') || members)
+			from unnest(array['{"to": ["eve"]}', '{"to": ["eve", "zoe"]}', '{"to": ["bob", "eve"]}',
+			                  '{"to": ["bob"], "newUsers": [{"id": "bob"}, {"id": "eve"}]}']::jsonb[]) members`)
+	}
+
+	// A session reports its counts late, so the erasure and the count share a connection.
+	cfg := s.db.Pool.Config()
+	cfg.MaxConns = 1
+	pool, err := pgxpool.NewWithConfig(s.ctx, cfg)
+	require.NoError(t, err)
+	defer pool.Close()
+
+	queue, err := notifyq.NewClient(pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: s.db.Schema, Logger: slog.New(slog.DiscardHandler)}))
+	require.NoError(t, err)
+	all, err := New(pool, queue, Config{URL: siteURL})
+	require.NoError(t, err)
+
+	count := func(sql string) (n int) {
+		require.NoError(t, pool.QueryRow(s.ctx, s.qualify(sql)).Scan(&n))
+		return n
+	}
+	erasurePages := func() int {
+		const fetchedSQL = `
+select sum(pg_stat_get_blocks_fetched(oid) + pg_stat_get_xact_blocks_fetched(oid))::int from pg_class
+ where relnamespace = (select relnamespace from pg_class where oid = '@users'::regclass)`
+
+		s.move("eve", "eve@example.com")
+		addHers()
+		before := count(fetchedSQL)
+		_, err := all.ForTenant("acme").Erase(s.ctx, "eve", byTest)
+		require.NoError(t, err)
+
+		pages := count(fetchedSQL) - before
+		require.Zero(t, count(`select count(*) from @notice_requests r where r::text like '%eve%'`))
+		return pages
+	}
+
+	// The connection caches the plans for an empty table.
+	exec(`analyze @notice_requests`)
+	erasurePages()
+
+	addOthers(1, 1000)
+	few := erasurePages()
+	addOthers(1001, 10_000)
+	many := erasurePages()
+	exec(`analyze @notice_requests`)
+	analyzed := erasurePages()
+
+	t.Logf("%d pages beside 1,000 requests, %d beside 10,000, and %d once those are analyzed", few, many, analyzed)
+
+	// The search for her address in cc and bcc still reads each page of the tenant's requests once.
+	require.Less(t, max(many, analyzed), 2*few)
 }

@@ -285,8 +285,7 @@ func registerFindRequests(inTenant string) statement {
 	return register(`
 select r.id from @notice_requests r
  where ` + inTenant + ` and coalesce(r.created_at < $2::timestamptz, true)
-   and (r.options::text collate "C" ~* $3::text or strpos(r.options::text, '"$contentRef"') > 0)
- order by r.tenant, r.idempotency_key`)
+   and (r.options::text collate "C" ~* $3::text or strpos(r.options::text, '"$contentRef"') > 0)`)
 }
 
 var (
@@ -306,11 +305,7 @@ func (s *Store) FindRequests(ctx context.Context, tx Querier, search MailSearch)
 		st = findRequestsOfTenant
 	}
 
-	var id uuid.UUID
-	var found []uuid.UUID
-	args := []any{search.Tenant, optionalTime(search.Before), search.Pattern}
-	err := s.scanAll(ctx, tx, st, args, []any{(*[16]byte)(&id)}, func() { found = append(found, id) })
-	return found, err
+	return s.findRequestIDs(ctx, tx, st, search.Tenant, optionalTime(search.Before), search.Pattern)
 }
 
 // LockRequestOptions returns a request with its complete options as the Payload.

@@ -338,6 +338,9 @@ func scanNoticeRequest(row pgx.CollectableRow) (*NoticeRequest, error) {
 //
 // A request that has nobody left is deleted, because its data may be about the user. One that only brings other users loses its notice.
 // A refusal loses its rule, which may quote the user or the data.
+//
+// No index starts with a user, because every request would pay for it. notice_requests_key has the first user, so the search
+// filters within that index. It reads only the rows of lists. $5 has the user's sign-ups.
 var (
 	eraseRequestedUserSQL = register(`
 with mine as materialized (
@@ -348,9 +351,14 @@ with mine as materialized (
              where u.value ->> 'id' <> $2::text
                 or $4::boolean and jsonb_contains(u.value, '{"preferences": [{"enabled": false}]}')) as new_users
       from @notice_requests r
-     where r.tenant = $1 and coalesce(r.created_at < $3::timestamptz, true)
+     where r.id = any($5::uuid[]
+               || array(select r.id from @notice_requests r where r.tenant = $1 and r.user_ids[1] = $2::text
+                         order by r.tenant, r.idempotency_key)
+               || array(select r.id from @notice_requests r where r.tenant = $1 and cardinality(r.user_ids) > 1 and $2::text = any(r.user_ids)
+                         order by r.idempotency_key, r.tenant, r.created_at))
+       and coalesce(r.created_at < $3::timestamptz, true)
        and ($2::text = any(r.user_ids) or exists (select from jsonb_array_elements(r.new_users) u where u.value ->> 'id' = $2::text))
-     order by r.tenant, r.idempotency_key
+     order by r.idempotency_key, r.id
        for update
 ), gone as (
     delete from @notice_requests r using mine m where r.id = any(array[m.id]) and m.user_ids = '{}' and m.new_users is null
@@ -383,10 +391,41 @@ select r.id, r.tenant, u.value ->> 'id', a.key, a.value
  where a.value <> '' and coalesce(r.created_at < $2::timestamptz, true)`)
 }
 
+const (
+	useBitmapsSQL = `select set_config('enable_bitmapscan', 'on', true), set_config('enable_indexscan', 'off', true)`
+	// endBitmapsSQL returns to forced plans.
+	endBitmapsSQL = `select set_config('enable_bitmapscan', 'off', true), set_config('enable_indexscan', 'on', true)`
+)
+
+// findRequestIDs runs a search as a bitmap scan, which can use a GIN index and reads each page of the table at most once.
+// tx must have forced plans.
+func (s *Store) findRequestIDs(ctx context.Context, tx Querier, search statement, args ...any) ([]uuid.UUID, error) {
+	if _, err := tx.Exec(ctx, useBitmapsSQL); err != nil {
+		return nil, err
+	}
+
+	var ids []uuid.UUID
+	scanID := func(row pgx.CollectableRow) (id uuid.UUID, err error) {
+		err = row.Scan((*[16]byte)(&id))
+		return id, err
+	}
+	if err := query(ctx, tx, s.sql(search), args, collectInto(&ids, scanID)); err != nil {
+		return nil, err
+	}
+
+	_, err := tx.Exec(ctx, endBitmapsSQL)
+	return ids, err
+}
+
 // EraseRequestedUser removes a user from a tenant's requests. Unless before is zero, newer ones remain. If she stays
 // stored, an entry with an opt-out keeps her ID and preferences, which a worker has yet to import.
 func (s *Store) EraseRequestedUser(ctx context.Context, tx Querier, tenant, user string, before time.Time, staysStored bool) error {
-	_, err := tx.Exec(ctx, s.sql(eraseRequestedUserSQL), tenant, user, optionalTime(before), staysStored)
+	signUps, err := s.findRequestIDs(ctx, tx, signUpsOfUserSQL, tenant, user)
+	if err != nil {
+		return err
+	}
+
+	_, err = tx.Exec(ctx, s.sql(eraseRequestedUserSQL), tenant, user, optionalTime(before), staysStored, uuids(signUps))
 	return err
 }
 

@@ -44,7 +44,7 @@ select `+planID+`, now(), now() + interval '1 h', i % 4 > 0, 'x', case when i % 
 		"replayed":       {sql: sql(replayedRequestsSQL), args: search, reads: []string{replayed}, pages: 10},
 		"related":        {sql: sql(relatedRequestsSQL), args: append(search, lastTime), reads: []string{byKey, "notice_requests_lists", replayed}, pages: 20},
 		"read":           {sql: sql(readRequestsSQL), args: []any{[]string{anID.String()}}, reads: []string{byID, policyByKey, policyExpiry, "tenant_purges_pkey", "user_categories_pkey"}, pages: 10},
-		"erase user":     {sql: sql(eraseRequestedUserSQL), args: []any{"t5", "ann", nil, true}, reads: []string{byKey, byID}, most: 100},
+		"erase user":     {sql: sql(eraseRequestedUserSQL), args: []any{"t5", "ann", nil, true, []string{anID.String()}}, reads: []string{byKey, "notice_requests_lists", byID}, sorts: 1, most: 100},
 		"addresses":      {sql: sql(tenantRequestedAddressesSQL), args: []any{"t5", nil}, reads: []string{"notice_requests_new_users"}, pages: 20},
 		"opting out": {
 			sql:   sql(tenantOptingOutUsersSQL),

@@ -65,12 +65,25 @@ func (o SignUpOptOut) StoredCategory() string {
 }
 
 var (
-	optingOutUsersSQL       = registerOptingOutUsers(`$1::text is null`)
-	tenantOptingOutUsersSQL = registerOptingOutUsers(`r.tenant = $1::text`)
+	optingOutUsersSQL       = registerOptingOutUsers(allSignUpsSQL(`$1::text is null`))
+	tenantOptingOutUsersSQL = registerOptingOutUsers(allSignUpsSQL(`r.tenant = $1::text`))
+	optingOutUserSQL        = registerOptingOutUsers(`
+select r.* from unnest($3::uuid[]) x (id),
+       lateral (select r.tenant, r.created_at, r.new_users from @notice_requests r where r.id = x.id offset 0) r
+ where r.tenant = $1::text`)
 )
 
+func allSignUpsSQL(inTenant string) string {
+	return `select r.tenant, r.created_at, r.new_users from @notice_requests r
+                         where ` + inTenant + ` and num_nulls(r.new_users) = 0 order by r.tenant, r.id`
+}
+
+var signUpsOfUserSQL = register(`
+select r.id from @notice_requests r
+ where array[r.tenant] && array[$1::text] and jsonb_path_query_array(r.new_users, '$[*].id') ?| array[$2::text] and r.new_users is not null`)
+
 // All entries of a user are read, because one may have the opt-out and another the address.
-func registerOptingOutUsers(inTenant string) statement {
+func registerOptingOutUsers(signUps string) statement {
 	return register(`
 select e.tenant, e.id,
        (select jsonb_agg(o.value || jsonb_build_object('writtenAt', x.value -> 'at'))
@@ -89,8 +102,7 @@ select e.tenant, e.id,
          where p.tenant = e.tenant and p.ref = u.ref and w.until is not null)::text
   from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(jsonb_build_object('entry', d.entry, 'at', d.at)) as entries
           from (select r.tenant, u.value as entry, max(r.created_at) as at
-                  from (select r.tenant, r.created_at, r.new_users from @notice_requests r
-                         where ` + inTenant + ` and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
+                  from (` + signUps + ` offset 0) r,
                        jsonb_array_elements(r.new_users) u
                  where $2::text in ('', u.value ->> 'id')
                  group by r.tenant, u.value) d
@@ -102,7 +114,7 @@ select e.tenant, e.id,
 }
 
 // OptingOutUsers locks nothing. A nil tenant selects all tenants, and an empty user all users. It omits a tenant that has moved,
-// and returns nothing for a role that cannot read the requests.
+// and returns nothing for a role that cannot read the requests. With a user, q must be a transaction with forced plans.
 func (s *Store) OptingOutUsers(ctx context.Context, q Querier, tenant *string, user string) ([]OptingOutUser, error) {
 	if readable, err := s.mayReadRequests(ctx, q); !readable {
 		return nil, err
@@ -113,8 +125,19 @@ func (s *Store) OptingOutUsers(ctx context.Context, q Querier, tenant *string, u
 		find = tenantOptingOutUsersSQL
 	}
 
+	args := []any{tenant, user}
+	if tenant != nil && user != "" {
+		signUps, err := s.findRequestIDs(ctx, q, signUpsOfUserSQL, *tenant, user)
+		if err != nil {
+			return nil, err
+		}
+
+		find = optingOutUserSQL
+		args = append(args, uuids(signUps))
+	}
+
 	var found []OptingOutUser
-	err := s.Query(ctx, q, s.sql(find), []any{tenant, user}, collectInto(&found, scanOptingOutUser))
+	err := s.Query(ctx, q, s.sql(find), args, collectInto(&found, scanOptingOutUser))
 	return found, err
 }
 

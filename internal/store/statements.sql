@@ -3380,6 +3380,9 @@ with shared_clock as materialized (select statement_timestamp() as now), enabled
     )
 select count(*), min(missed_since) from enabled;
 
+-- name: store.endBitmapsSQL
+select set_config('enable_bitmapscan', 'off', true), set_config('enable_indexscan', 'on', true);
+
 -- name: store.endCopySweepSQL
 update "notifyq".database_origins o set sweep_after = null, decision = nullif(o.decision, 'release'), copied_at = case when o.decision = 'cancel' then o.copied_at end
  where o.sweep_after is not null;
@@ -3842,9 +3845,14 @@ with mine as materialized (
              where u.value ->> 'id' <> $2::text
                 or $4::boolean and jsonb_contains(u.value, '{"preferences": [{"enabled": false}]}')) as new_users
       from "notifyq".notice_requests r
-     where r.tenant = $1 and coalesce(r.created_at < $3::timestamptz, true)
+     where r.id = any($5::uuid[]
+               || array(select r.id from "notifyq".notice_requests r where r.tenant = $1 and r.user_ids[1] = $2::text
+                         order by r.tenant, r.idempotency_key)
+               || array(select r.id from "notifyq".notice_requests r where r.tenant = $1 and cardinality(r.user_ids) > 1 and $2::text = any(r.user_ids)
+                         order by r.idempotency_key, r.tenant, r.created_at))
+       and coalesce(r.created_at < $3::timestamptz, true)
        and ($2::text = any(r.user_ids) or exists (select from jsonb_array_elements(r.new_users) u where u.value ->> 'id' = $2::text))
-     order by r.tenant, r.idempotency_key
+     order by r.idempotency_key, r.id
        for update
 ), gone as (
     delete from "notifyq".notice_requests r using mine m where r.id = any(array[m.id]) and m.user_ids = '{}' and m.new_users is null
@@ -4639,14 +4647,12 @@ select w.id, p.id, '', w.tenant, w.channel, '', false
 -- name: store.findRequestsOfAll
 select r.id from "notifyq".notice_requests r
  where $1::text is null and coalesce(r.created_at < $2::timestamptz, true)
-   and (r.options::text collate "C" ~* $3::text or strpos(r.options::text, '"$contentRef"') > 0)
- order by r.tenant, r.idempotency_key;
+   and (r.options::text collate "C" ~* $3::text or strpos(r.options::text, '"$contentRef"') > 0);
 
 -- name: store.findRequestsOfTenant
 select r.id from "notifyq".notice_requests r
  where r.tenant = $1 and coalesce(r.created_at < $2::timestamptz, true)
-   and (r.options::text collate "C" ~* $3::text or strpos(r.options::text, '"$contentRef"') > 0)
- order by r.tenant, r.idempotency_key;
+   and (r.options::text collate "C" ~* $3::text or strpos(r.options::text, '"$contentRef"') > 0);
 
 -- name: store.findStaleSQL
 select q.id, case when q.status = 0 and q.expires_at is null and q.on_ambiguous & 2 > 0
@@ -7331,6 +7337,41 @@ case when p.whole then p.at is not null and not exists (
        and p.at >= $5::timestamptz and (p.at, x.id) < ($6::timestamptz, $7::uuid)
      order by p.at desc fetch first ($8::bigint) rows with ties
 ) e order by e.changed_at desc, e.id desc limit $8::bigint;
+
+-- name: store.optingOutUserSQL
+select e.tenant, e.id,
+       (select jsonb_agg(o.value || jsonb_build_object('writtenAt', x.value -> 'at'))
+          from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> '{entry,preferences}', 'null')) o
+         where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
+                   select lower(c.name collate "C") from "notifyq".user_categories c order by c.name))))::text,
+       case when u.ref is null
+            then (select jsonb_agg(jsonb_build_object('channel', a.key, 'address', a.value))
+                    from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> '{entry,addresses}', 'null')) a
+                   where a.value <> '')
+            else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address))
+                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (
+               select from "notifyq".user_contacts o
+                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)))
+       end::text,
+       (select jsonb_agg(jsonb_build_object('category', p.category, 'channel', p.channel, 'until', w.until))
+          from "notifyq".user_preferences p, lateral (select 
+case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
+     when ((p.reset_at >= p.changed_at) is true) then coalesce(nullif(greatest(p.source_at, p.changed_at), 'epoch'), timestamptz '9999-12-31Z') end) w (until)
+         where p.tenant = e.tenant and p.ref = u.ref and w.until is not null)::text
+  from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(jsonb_build_object('entry', d.entry, 'at', d.at)) as entries
+          from (select r.tenant, u.value as entry, max(r.created_at) as at
+                  from (
+select r.* from unnest($3::uuid[]) x (id),
+       lateral (select r.tenant, r.created_at, r.new_users from "notifyq".notice_requests r where r.id = x.id offset 0) r
+ where r.tenant = $1::text offset 0) r,
+                       jsonb_array_elements(r.new_users) u
+                 where $2::text in ('', u.value ->> 'id')
+                 group by r.tenant, u.value) d
+         where not exists (select from "notifyq".tenant_purges p where p.tenant = d.tenant and p.started_at >= d.at offset 0)
+         group by 1, 2
+        having bool_or(jsonb_contains(d.entry, '{"preferences": [{"enabled": false}]}'))) e
+  left join lateral (select u.ref from "notifyq".users u where u.tenant = e.tenant and u.id = e.id and not u.erasing offset 0) u on true
+ where not exists (select from "notifyq".tenant_limits l where l.tenant = e.tenant and num_nonnulls(l.moved_at) = 1 offset 0);
 
 -- name: store.optingOutUsersSQL
 select e.tenant, e.id,
@@ -10902,6 +10943,10 @@ update "notifyq".notification_queue q set next_attempt_at = w.due
 select coalesce(min(jsonb_path_query_first(w.settings, '$[*].jobRetention')::bigint), 0), count(*) > 0
   from "notifyq".workers w where w.gone_at is null;
 
+-- name: store.signUpsOfUserSQL
+select r.id from "notifyq".notice_requests r
+ where array[r.tenant] && array[$1::text] and jsonb_path_query_array(r.new_users, '$[*].id') ?| array[$2::text] and r.new_users is not null;
+
 -- name: store.signalHeadsSQL
 insert into "notifyq".outbox_signals (created_at, event_id, order_key)
 select statement_timestamp(), h.id, h.order_key from unnest($1::uuid[], $2::uuid[]) as h(id, order_key);
@@ -11792,6 +11837,9 @@ select u.* from unnest($1::uuid[], $2::text[], $3::bigint[], $4::int[]) as k(lim
             select from "notifyq".notification_outcomes o where o.id = u.job_id and o.attempt_count = 0 and o.redrive_count = 0 offset 0))
       order by u.limit_key desc, u.used_at desc
       limit k.latest) u;
+
+-- name: store.useBitmapsSQL
+select set_config('enable_bitmapscan', 'on', true), set_config('enable_indexscan', 'off', true);
 
 -- name: store.userCategoriesSQL
 select c.name, jsonb_path_exists(c.definition, '$.Via[*].OfferDigestAt'), jsonb_path_exists(c.definition, '$.Via[*].OfferQuietHours')
