@@ -227,5 +227,5 @@ select sum(pg_stat_get_blocks_fetched(oid) + pg_stat_get_xact_blocks_fetched(oid
 	t.Logf("%d pages beside 1,000 requests, %d beside 10,000, and %d once those are analyzed", few, many, analyzed)
 
 	// The search for her address in cc and bcc still reads each page of the tenant's requests once.
-	require.Less(t, max(many, analyzed), 2*few)
+	require.Less(t, max(many, analyzed)-few, 9000/4, "pages for 9,000 more requests")
 }

@@ -349,7 +349,7 @@ with mine as materialized (
                                   else jsonb_build_object('id', $2::text, 'preferences', u.value -> 'preferences') end order by u.n)
               from jsonb_array_elements(r.new_users) with ordinality u (value, n)
              where u.value ->> 'id' <> $2::text
-                or $4::boolean and jsonb_contains(u.value, '{"preferences": [{"enabled": false}]}')) as new_users
+                or $4::boolean and jsonb_contains(u.value, ` + hasOptOutSQL + `)) as new_users
       from @notice_requests r
      where r.id = any($5::uuid[]
                || array(select r.id from @notice_requests r where r.tenant = $1 and r.user_ids[1] = $2::text

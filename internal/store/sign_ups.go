@@ -19,6 +19,9 @@ const OutranksUntilSQL = `
 case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
      when ` + IsResetSQL + ` then coalesce(nullif(greatest(p.source_at, p.changed_at), 'epoch'), timestamptz '9999-12-31Z') end`
 
+// hasOptOutSQL is what a new user's entry contains if it has an opt-out.
+const hasOptOutSQL = `jsonb_build_object('preferences', jsonb_build_array(jsonb_build_object('enabled', false)))`
+
 // SignUpOptOut is an opt-out as a request has spelled it. It has not been validated.
 type SignUpOptOut struct {
 	Category  string // "*" for all
@@ -87,12 +90,12 @@ func registerOptingOutUsers(signUps string) statement {
 	return register(`
 select e.tenant, e.id,
        (select jsonb_agg(o.value || jsonb_build_object('writtenAt', x.value -> 'at'))
-          from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> '{entry,preferences}', 'null')) o
+          from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> array['entry', 'preferences'], 'null')) o
          where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
                    select lower(c.name collate "C") from @user_categories c order by c.name))))::text,
        case when u.ref is null
             then (select jsonb_agg(jsonb_build_object('channel', a.key, 'address', a.value))
-                    from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> '{entry,addresses}', 'null')) a
+                    from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> array['entry', 'addresses'], 'null')) a
                    where a.value <> '')
             else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address))
                     from @user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and ` + isCoveredContactSQL + `)
@@ -108,7 +111,7 @@ select e.tenant, e.id,
                  group by r.tenant, u.value) d
          where not exists (select from @tenant_purges p where p.tenant = d.tenant and p.started_at >= d.at offset 0)
          group by 1, 2
-        having bool_or(jsonb_contains(d.entry, '{"preferences": [{"enabled": false}]}'))) e
+        having bool_or(jsonb_contains(d.entry, ` + hasOptOutSQL + `))) e
   left join lateral (select u.ref from @users u where u.tenant = e.tenant and u.id = e.id and not u.erasing offset 0) u on true
  where not exists (select from @tenant_limits l where l.tenant = e.tenant and num_nonnulls(l.moved_at) = 1 offset 0)`)
 }

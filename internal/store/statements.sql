@@ -3843,7 +3843,7 @@ with mine as materialized (
                                   else jsonb_build_object('id', $2::text, 'preferences', u.value -> 'preferences') end order by u.n)
               from jsonb_array_elements(r.new_users) with ordinality u (value, n)
              where u.value ->> 'id' <> $2::text
-                or $4::boolean and jsonb_contains(u.value, '{"preferences": [{"enabled": false}]}')) as new_users
+                or $4::boolean and jsonb_contains(u.value, jsonb_build_object('preferences', jsonb_build_array(jsonb_build_object('enabled', false))))) as new_users
       from "notifyq".notice_requests r
      where r.id = any($5::uuid[]
                || array(select r.id from "notifyq".notice_requests r where r.tenant = $1 and r.user_ids[1] = $2::text
@@ -7341,12 +7341,12 @@ case when p.whole then p.at is not null and not exists (
 -- name: store.optingOutUserSQL
 select e.tenant, e.id,
        (select jsonb_agg(o.value || jsonb_build_object('writtenAt', x.value -> 'at'))
-          from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> '{entry,preferences}', 'null')) o
+          from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> array['entry', 'preferences'], 'null')) o
          where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
                    select lower(c.name collate "C") from "notifyq".user_categories c order by c.name))))::text,
        case when u.ref is null
             then (select jsonb_agg(jsonb_build_object('channel', a.key, 'address', a.value))
-                    from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> '{entry,addresses}', 'null')) a
+                    from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> array['entry', 'addresses'], 'null')) a
                    where a.value <> '')
             else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address))
                     from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (
@@ -7369,19 +7369,19 @@ select r.* from unnest($3::uuid[]) x (id),
                  group by r.tenant, u.value) d
          where not exists (select from "notifyq".tenant_purges p where p.tenant = d.tenant and p.started_at >= d.at offset 0)
          group by 1, 2
-        having bool_or(jsonb_contains(d.entry, '{"preferences": [{"enabled": false}]}'))) e
+        having bool_or(jsonb_contains(d.entry, jsonb_build_object('preferences', jsonb_build_array(jsonb_build_object('enabled', false)))))) e
   left join lateral (select u.ref from "notifyq".users u where u.tenant = e.tenant and u.id = e.id and not u.erasing offset 0) u on true
  where not exists (select from "notifyq".tenant_limits l where l.tenant = e.tenant and num_nonnulls(l.moved_at) = 1 offset 0);
 
 -- name: store.optingOutUsersSQL
 select e.tenant, e.id,
        (select jsonb_agg(o.value || jsonb_build_object('writtenAt', x.value -> 'at'))
-          from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> '{entry,preferences}', 'null')) o
+          from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> array['entry', 'preferences'], 'null')) o
          where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
                    select lower(c.name collate "C") from "notifyq".user_categories c order by c.name))))::text,
        case when u.ref is null
             then (select jsonb_agg(jsonb_build_object('channel', a.key, 'address', a.value))
-                    from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> '{entry,addresses}', 'null')) a
+                    from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> array['entry', 'addresses'], 'null')) a
                    where a.value <> '')
             else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address))
                     from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (
@@ -7402,7 +7402,7 @@ case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
                  group by r.tenant, u.value) d
          where not exists (select from "notifyq".tenant_purges p where p.tenant = d.tenant and p.started_at >= d.at offset 0)
          group by 1, 2
-        having bool_or(jsonb_contains(d.entry, '{"preferences": [{"enabled": false}]}'))) e
+        having bool_or(jsonb_contains(d.entry, jsonb_build_object('preferences', jsonb_build_array(jsonb_build_object('enabled', false)))))) e
   left join lateral (select u.ref from "notifyq".users u where u.tenant = e.tenant and u.id = e.id and not u.erasing offset 0) u on true
  where not exists (select from "notifyq".tenant_limits l where l.tenant = e.tenant and num_nonnulls(l.moved_at) = 1 offset 0);
 
@@ -11630,12 +11630,12 @@ select l.tenant, l.rate, coalesce(l.budgets, l.quotas)::text, l.backlog,
 -- name: store.tenantOptingOutUsersSQL
 select e.tenant, e.id,
        (select jsonb_agg(o.value || jsonb_build_object('writtenAt', x.value -> 'at'))
-          from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> '{entry,preferences}', 'null')) o
+          from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> array['entry', 'preferences'], 'null')) o
          where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
                    select lower(c.name collate "C") from "notifyq".user_categories c order by c.name))))::text,
        case when u.ref is null
             then (select jsonb_agg(jsonb_build_object('channel', a.key, 'address', a.value))
-                    from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> '{entry,addresses}', 'null')) a
+                    from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> array['entry', 'addresses'], 'null')) a
                    where a.value <> '')
             else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address))
                     from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (
@@ -11656,7 +11656,7 @@ case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
                  group by r.tenant, u.value) d
          where not exists (select from "notifyq".tenant_purges p where p.tenant = d.tenant and p.started_at >= d.at offset 0)
          group by 1, 2
-        having bool_or(jsonb_contains(d.entry, '{"preferences": [{"enabled": false}]}'))) e
+        having bool_or(jsonb_contains(d.entry, jsonb_build_object('preferences', jsonb_build_array(jsonb_build_object('enabled', false)))))) e
   left join lateral (select u.ref from "notifyq".users u where u.tenant = e.tenant and u.id = e.id and not u.erasing offset 0) u on true
  where not exists (select from "notifyq".tenant_limits l where l.tenant = e.tenant and num_nonnulls(l.moved_at) = 1 offset 0);
 
