@@ -532,6 +532,7 @@ func (w *Worker) newEntry(cfg *engine.Config) *heartbeat.Entry {
 		Events:       w.cfg.RecordEvents,
 		CheckEvery:   min(10*w.cfg.RecoveryInterval, store.HeartbeatInterval),
 		OpenCircuits: func() []store.OpenCircuit { return w.engine.Load().Outages() },
+		SlotsFull:    func() []string { return w.engine.Load().SlotsFull() },
 		Claimed:      func() int64 { return w.engine.Load().Counts().Claimed },
 
 		LaterSettings: w.noticeSettings(),

@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/errorkind"
 	"github.com/notifyq/notifyq/internal/base/mask"
+	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/shell"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
@@ -301,6 +302,10 @@ func (s *snapshot) channelProblem(channel *Channel) (queueProblem, bool) {
 		problem.Since = s.now.Add(-channel.ReadyLag)
 		problem.Text = name + " is lagging."
 		problem.Do = "Check for busy workers or a slow provider."
+		if s.slotsFull(name, workers.running) {
+			problem.Text = name + " is lagging, because provider calls occupy every slot that it may use."
+			problem.Do = "Add workers, or raise WORKER_CONCURRENCY (WorkerConfig.Concurrency in Go) if the provider allows more calls at once."
+		}
 	case channel.Lag >= s.LagWarning:
 		problem.Code = notifyqtype.ProblemJobsHeld
 		problem.Text = "Throttling or a failing recipient is delaying some " + name + " jobs."
@@ -317,6 +322,19 @@ func (s *snapshot) channelProblem(channel *Channel) (queueProblem, bool) {
 
 	problem.Text += dueText(channel.Due)
 	return problem, true
+}
+
+// slotsFull reports whether a channel's jobs wait for slots on all of its workers. A tenant's snapshot has no processes.
+func (s *snapshot) slotsFull(channel string, workers int) bool {
+	isFull := func(setting registration.Setting) bool { return setting.Key == registration.SlotsFullKey(channel) }
+
+	full := 0
+	for i := range s.processes {
+		if slices.ContainsFunc(s.processes[i].Settings, isFull) {
+			full++
+		}
+	}
+	return full > 0 && full >= workers
 }
 
 func (s *snapshot) lagLevel(lag time.Duration) notifyqtype.HealthLevel {

@@ -309,6 +309,35 @@ func TestTenantDoesNotSeeAnotherTenantsCategory(t *testing.T) {
 	require.Empty(t, s.report().Problems)
 }
 
+func TestLagIsBlamedOnSlotsOnlyIfEveryWorkerLacksThem(t *testing.T) {
+	t.Parallel()
+	fullFor := func(channel string) store.Process {
+		return store.Process{Settings: []registration.Setting{{Key: registration.SlotsFullKey(channel)}}}
+	}
+
+	s := healthyQueue()
+	s.processes = []store.Process{fullFor("SMS")}
+	require.Empty(t, s.report().Problems, "busy slots alone are no problem")
+
+	advice := func() string {
+		problems := s.report().Problems
+		require.Len(t, problems, 1)
+		return problems[0].Do
+	}
+	s.channels[0].ReadyLag = time.Minute
+	require.Contains(t, advice(), "WORKER_CONCURRENCY (WorkerConfig.Concurrency in Go)")
+
+	s.workers = append(s.workers, runningWorker())
+	s.processes = append(s.processes, fullFor("EMAIL"))
+	require.NotContains(t, advice(), "CONCURRENCY", "another worker has free slots")
+
+	s.processes[1] = fullFor("SMS")
+	require.Contains(t, advice(), "CONCURRENCY")
+
+	s.channels[0].CircuitOpenedAt = now
+	require.NotContains(t, advice(), "CONCURRENCY", "the circuit is open")
+}
+
 func TestWaitingNoticesNameTheirCause(t *testing.T) {
 	t.Parallel()
 	for want, group := range map[string]store.NoticeGroup{

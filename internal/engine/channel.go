@@ -38,6 +38,7 @@ type channelState struct {
 	slots          []*Job // the jobs that hold a slot, whether starting or running
 	slowSlots      int    // slots taken by slow calls
 	overdraft      overdraft
+	slotWait       slotWait
 	waiting        int
 	claimed        int    // jobs that the worker holds, and reserved capacity
 	checking       []*Job // claimed, but still in the pre-send checks, highest priority first; see checkInBackground

@@ -241,7 +241,9 @@ func (e *Engine) watchdogLoop(ctx context.Context) {
 		}
 
 		for e.jobs.anyActive() && ctx.Err() == nil {
+			since := time.Now()
 			timing.Sleep(ctx, watchEvery)
+			e.jobs.sampleSlotWaits(since, time.Now())
 			e.cancelExpiring()
 			e.abandonOverdue()
 		}

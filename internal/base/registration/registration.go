@@ -125,6 +125,11 @@ var (
 // NoticesKey is registered by a worker that applies the requests of the SQL function notify_json.
 var NoticesKey = Key{Name: "notices", Rule: Describes}
 
+// SlotsFullKey is registered by a worker while a channel's jobs wait for its slots.
+func SlotsFullKey(channel string) Key {
+	return Key{Name: "slots full", Channel: channel, Rule: Describes}
+}
+
 // Relay describes the relay of a process.
 type Relay struct {
 	Topics    string `json:"topics,omitempty"`

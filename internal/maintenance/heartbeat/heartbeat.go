@@ -49,6 +49,9 @@ type Config struct {
 	// OpenCircuits returns the channels whose circuits are open on this worker.
 	OpenCircuits func() []store.OpenCircuit
 
+	// SlotsFull returns the channels whose jobs wait for this worker's slots.
+	SlotsFull func() []string
+
 	// Claimed returns the number of jobs claimed so far.
 	Claimed func() int64
 }
@@ -218,6 +221,10 @@ func (e *Entry) currentRow() store.WorkerRow {
 		settings = slices.Concat(settings, e.cfg.LaterSettings)
 	}
 
+	for _, channel := range e.cfg.SlotsFull() {
+		settings = append(slices.Clip(settings), registration.Setting{Key: registration.SlotsFullKey(channel)})
+	}
+
 	return store.WorkerRow{
 		ID:           e.id,
 		LockKey:      e.lockKey,
@@ -241,7 +248,7 @@ func sameState(a, b *store.WorkerRow) bool {
 	return a.Beats == b.Beats &&
 		a.Draining == b.Draining &&
 		slices.Equal(a.OpenCircuits, b.OpenCircuits) &&
-		slices.EqualFunc(a.Settings, b.Settings, func(a, b registration.Setting) bool { return a.Misrouting == b.Misrouting })
+		slices.EqualFunc(a.Settings, b.Settings, func(a, b registration.Setting) bool { return a.Key == b.Key && a.Misrouting == b.Misrouting })
 }
 
 func (e *Entry) write(ctx context.Context, row *store.WorkerRow) error {

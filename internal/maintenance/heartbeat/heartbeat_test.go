@@ -27,10 +27,11 @@ func TestFailedWriteIsRetriedAfterTheRowChangesBack(t *testing.T) {
 	round := 0
 
 	entry = New(Config{
-		Store:   store.New(db.Schema, store.Guards{}),
-		Pool:    db.Pool,
-		Logger:  slog.New(slog.DiscardHandler),
-		Claimed: func() int64 { return 0 },
+		Store:     store.New(db.Schema, store.Guards{}),
+		Pool:      db.Pool,
+		Logger:    slog.New(slog.DiscardHandler),
+		Claimed:   func() int64 { return 0 },
+		SlotsFull: func() []string { return nil },
 		OpenCircuits: func() []store.OpenCircuit {
 			round++
 			entry.Changed() // the next round follows at once

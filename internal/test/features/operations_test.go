@@ -1,13 +1,18 @@
 package features
 
 import (
+	"context"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/uuid"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
@@ -79,6 +84,40 @@ func TestExplainShowsAJobsPlaceInTheQueue(t *testing.T) {
 	release()
 	f.awaitCause(last, notifyq.CauseSent)
 	require.Equal(t, []string{"running", "next", "last"}, f.texts())
+}
+
+func TestHealthSaysWhenSlotsHoldABacklog(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	f := newFixture(t)
+
+	answer := make(chan struct{})
+	defer close(answer)
+	slow := notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
+		<-answer
+		return notifyq.Receipt{}, nil
+	})
+
+	for range 20 {
+		f.schedule(email(bob, "waits"))
+	}
+	f.backdate(`update @notification_queue set next_attempt_at = now() - interval '2 minutes'`)
+
+	cfg := f.workerConfig()
+	cfg.Providers = map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: slow, Timeout: patience}}
+	cfg.Concurrency = 2
+	cfg.BatchSize = 4                             // claimed jobs do not count as lag
+	cfg.RecoveryInterval = 100 * time.Millisecond // the worker then updates its row every second
+	f.startWorker(cfg)
+
+	namesSlots := func(p notifyq.Problem) bool {
+		return p.Code == notifyqtype.ProblemChannelLagging && strings.Contains(p.Do, "WORKER_CONCURRENCY")
+	}
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		health, err := f.client.Health(t.Context(), notifyq.HealthParams{Timeout: patience})
+		require.NoError(c, err)
+		require.True(c, slices.ContainsFunc(health.Problems, namesSlots), "%+v", health.Problems)
+	}, patience, time.Second)
 }
 
 func TestFailuresThatHealthReportsAreRedrivenTogether(t *testing.T) {
