@@ -409,14 +409,18 @@ func (c *Client) Categories(ctx context.Context) (all map[string]Category, err e
 
 func (c *Client) loadCategories(ctx context.Context, q store.Querier) (map[string]Category, error) {
 	all := map[string]Category{}
+	err := c.store.QueryAll(ctx, q, c.categoriesStmt(all))
+	return all, err
+}
+
+func (c *Client) categoriesStmt(into map[string]Category) store.Stmt {
 	var name, definition string
-	err := c.query(ctx, q, categoriesSQL, nil, []any{&name, &definition}, func() error {
+	return c.stmt(categoriesSQL, nil, []any{&name, &definition}, func() error {
 		var cat Category
 		err := json.Unmarshal([]byte(definition), &cat)
-		all[name] = cat
+		into[name] = cat
 		return err
 	})
-	return all, err
 }
 
 // channels yields each entry with its channel, and then with its fallback if it has one.

@@ -341,17 +341,22 @@ func (c *Client) mapError(what string, err error) error {
 	return action.DatabaseError(what, err)
 }
 
-// query runs a statement with forced plans. For each row, it scans into targets and calls each, which may be nil.
-// An @ in the statement stands for the schema.
-func (c *Client) query(ctx context.Context, q store.Querier, sql string, args, targets []any, each func() error) error {
+// stmt returns a statement that scans each row into targets and calls each, which may be nil. An @ stands for the schema.
+func (c *Client) stmt(sql string, args, targets []any, each func() error) store.Stmt {
 	if each == nil {
 		each = func() error { return nil }
 	}
 
-	return c.store.Query(ctx, q, c.qualify(sql), args, func(rows pgx.Rows) error {
+	collect := func(rows pgx.Rows) error {
 		_, err := pgx.ForEachRow(rows, targets, each)
 		return err
-	})
+	}
+	return store.Stmt{SQL: c.qualify(sql), Args: args, Collect: collect}
+}
+
+// query runs a statement with forced plans; see stmt.
+func (c *Client) query(ctx context.Context, q store.Querier, sql string, args, targets []any, each func() error) error {
+	return c.store.QueryAll(ctx, q, c.stmt(sql, args, targets, each))
 }
 
 // queryRow is like query for a statement that returns one result. The statement runs when Scan is called.
@@ -373,12 +378,25 @@ func (c *Client) exec(ctx context.Context, q store.Querier, sql string, args ...
 	})
 }
 
+// execLater is like exec. In a unit, the statement shares the round trip of the next one, which also returns its error.
+func (c *Client) execLater(ctx context.Context, q store.Querier, sql string, args ...any) error {
+	if unit, ok := q.(*store.Unit); ok {
+		unit.Defer(c.qualify(sql), args, nil)
+		return nil
+	}
+	return c.exec(ctx, q, sql, args...)
+}
+
 const lockNameSQL = `select pg_advisory_xact_lock(hashtextextended($1::text, 0))::text`
 
 // lock waits for the other transactions that have locked the same name in the tenant.
 func (c *Client) lock(ctx context.Context, q store.Querier, name ...string) error {
+	return c.exec(ctx, q, lockNameSQL, c.nameInTenant(name...))
+}
+
+func (c *Client) nameInTenant(name ...string) string {
 	parts := append([]string{"notifyq users", c.schemaPrefix, c.tenant}, name...)
-	return c.exec(ctx, q, lockNameSQL, strings.Join(parts, "\n"))
+	return strings.Join(parts, "\n")
 }
 
 func (c *Client) qualify(sql string) string { return strings.ReplaceAll(sql, "@", c.schemaPrefix) }

@@ -247,7 +247,7 @@ func (c *Client) readSummary(ctx context.Context, q store.Querier, id string, ex
 // readConsent sets the preferences and timing of profile.User, and the blocks of the contacts that it lists.
 func (c *Client) readConsent(ctx context.Context, q store.Querier, profile *Profile) error {
 	ref := *person.Ref(&profile.User)
-	list, contacts, err := c.listPreferences(ctx, q, ref, subject{})
+	list, stored, err := c.listPreferences(ctx, q, ref, subject{})
 	if err != nil {
 		return err
 	}
@@ -268,7 +268,7 @@ func (c *Client) readConsent(ctx context.Context, q store.Querier, profile *Prof
 
 	profile.Preferences = make([]Choice, len(list))
 	for i, preference := range list {
-		shown := c.decidingChoice(&preference, chosen[ref], contacts).toChoice()
+		shown := c.decidingChoice(&preference, chosen[ref], stored.contacts).toChoice()
 		shown.Category = preference.Category
 		shown.Channel = preference.Channel
 		shown.Enabled = preference.Enabled
@@ -278,7 +278,7 @@ func (c *Client) readConsent(ctx context.Context, q store.Querier, profile *Prof
 		profile.Preferences[i] = shown
 	}
 
-	profile.Blocks = c.blocksOf(&profile.User, contacts)
+	profile.Blocks = c.blocksOf(&profile.User, stored.contacts)
 	return nil
 }
 

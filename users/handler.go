@@ -545,7 +545,7 @@ func (h *handler) inbox(w http.ResponseWriter, r *http.Request, sess session) er
 	}
 
 	return respond(h, w, r, sess, requestTimeout, func(ctx context.Context) (InboxPage, error) {
-		page, err := sess.client.Inbox(ctx, sess.id, p)
+		page, err := sess.inbox(ctx, p)
 		if err != nil {
 			return InboxPage{}, err
 		}

@@ -262,37 +262,98 @@ func (p *InboxParams) check() (states []int16, before uuid.UUID, err error) {
 // It makes scheduled items appear if they are due, except in a read-only transaction. They appear at the top. A scheduled item
 // counts against the tenant's cap until it expires, and never appears if it expires first.
 func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage, error) {
-	states, before, err := p.check()
-	if err != nil {
-		return InboxPage{}, err
-	}
-
-	filter, err := c.newFilter(p.Key, p.Group, p.Category)
+	query, err := c.newInboxQuery(p)
 	if err != nil {
 		return InboxPage{}, err
 	}
 
 	var page InboxPage
-	var unread []uuid.UUID
 	err = c.readUser(ctx, "list inbox", id, func(q store.Querier, user signer) (err error) {
-		if err := c.showDue(ctx, q, user.ref); err != nil {
-			return err
-		}
-
-		args := append([]any{user.ref, states, before, p.Limit + 1}, filter.args...)
-		page, unread, err = c.readInbox(ctx, q, filter.listSQL, args)
+		page, err = c.readInbox(ctx, q, user.ref, &query)
 		return err
 	})
 	if err != nil {
 		return InboxPage{}, err
 	}
+	return page, nil
+}
 
+// inbox is Inbox for a user whom the session has already found.
+func (s session) inbox(ctx context.Context, p InboxParams) (page InboxPage, err error) {
+	query, err := s.client.newInboxQuery(p)
+	if err != nil {
+		return InboxPage{}, err
+	}
+
+	err = s.client.read(ctx, "list inbox", func(q store.Querier) (err error) {
+		page, err = s.client.readInbox(ctx, q, s.ref, &query)
+		return err
+	})
+	return page, err
+}
+
+// An inboxQuery is the valid parameters of a page.
+type inboxQuery struct {
+	InboxParams
+	filter itemFilter
+	states []int16
+	before uuid.UUID
+}
+
+func (c *Client) newInboxQuery(p InboxParams) (inboxQuery, error) {
+	states, before, err := p.check()
+	if err != nil {
+		return inboxQuery{}, err
+	}
+
+	filter, err := c.newFilter(p.Key, p.Group, p.Category)
+	if err != nil {
+		return inboxQuery{}, err
+	}
+	return inboxQuery{InboxParams: p, filter: filter, states: states, before: before}, nil
+}
+
+// readInbox reads the page together with the due items, because there are usually none. Otherwise, it reads the page again.
+func (c *Client) readInbox(ctx context.Context, q store.Querier, ref uuid.UUID, p *inboxQuery) (InboxPage, error) {
+	var due []dueItem
+	var rows inboxRows
+	if err := c.store.QueryAll(ctx, q, c.dueItemsStmt(&due, ref), c.inboxStmt(&rows, ref, p)); err != nil {
+		return InboxPage{}, err
+	}
+	if len(due) == 0 {
+		return rows.page(p), nil
+	}
+
+	if err := c.showFound(ctx, q, due, ref); err != nil {
+		return InboxPage{}, err
+	}
+
+	rows = inboxRows{}
+	if err := c.store.QueryAll(ctx, q, c.inboxStmt(&rows, ref, p)); err != nil {
+		return InboxPage{}, err
+	}
+	return rows.page(p), nil
+}
+
+// inboxRows is the result of a page's statement, in no order.
+type inboxRows struct {
+	items  []Item
+	unread []uuid.UUID // the unread items that were counted
+	unseen int
+}
+
+func (r *inboxRows) page(p *inboxQuery) InboxPage {
+	slices.SortFunc(r.items, func(a, b Item) int { return newestFirst(a.ID, b.ID) })
+	slices.SortFunc(r.unread, newestFirst)
+	unread := r.unread[:min(len(r.unread), maxCount)]
+
+	page := InboxPage{Items: append([]Item{}, r.items...), Unread: len(unread), Unseen: r.unseen}
 	if len(page.Items) > p.Limit {
 		page.Items = page.Items[:p.Limit]
 		page.NextCursor = encodeIDs(page.Items[p.Limit-1].ID)
 	}
 
-	startsWholeInbox := p.Cursor == "" && !p.Archived && filter.args == nil
+	startsWholeInbox := p.Cursor == "" && !p.Archived && p.filter.args == nil
 	if startsWholeInbox {
 		var newest uuid.UUID // bounds the read items
 		if len(page.Items) > 0 && !p.Unread {
@@ -301,13 +362,10 @@ func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage
 		page.UpTo = encodeIDs(append([]uuid.UUID{newest}, unread...)...)
 	}
 
-	return page, nil
+	return page
 }
 
-// readInbox returns the items and counts of a page, and the IDs of the unread items that were counted, newest first.
-func (c *Client) readInbox(
-	ctx context.Context, q store.Querier, sql string, args []any,
-) (page InboxPage, unread []uuid.UUID, err error) {
+func (c *Client) inboxStmt(into *inboxRows, ref uuid.UUID, p *inboxQuery) store.Stmt {
 	var item Item
 	var listed bool // otherwise the row is only counted
 	var data string
@@ -327,12 +385,12 @@ func (c *Client) readInbox(
 		&data,
 	}
 
-	page = InboxPage{Items: []Item{}}
-	err = c.query(ctx, q, sql, args, targets, func() error {
+	args := append([]any{ref, p.states, p.before, p.Limit + 1}, p.filter.args...)
+	return c.stmt(p.filter.listSQL, args, targets, func() error {
 		if !listed {
-			unread = append(unread, item.ID)
+			into.unread = append(into.unread, item.ID)
 			if state == stateUnseen {
-				page.Unseen++
+				into.unseen++
 			}
 			return nil
 		}
@@ -342,18 +400,9 @@ func (c *Client) readInbox(
 		item.Read = state >= stateRead
 		item.Archived = state == stateArchived
 		item.Data = ItemData(data)
-		page.Items = append(page.Items, item)
+		into.items = append(into.items, item)
 		return nil
 	})
-	if err != nil {
-		return InboxPage{}, nil, err
-	}
-
-	slices.SortFunc(page.Items, func(a, b Item) int { return newestFirst(a.ID, b.ID) })
-	slices.SortFunc(unread, newestFirst)
-
-	page.Unread = min(len(unread), maxCount)
-	return page, unread[:page.Unread], nil
 }
 
 func newestFirst(a, b uuid.UUID) int { return bytes.Compare(b[:], a[:]) }

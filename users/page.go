@@ -203,13 +203,27 @@ func (req *pageRequest) unsubscribe(ctx context.Context) (view, error) {
 		return view{}, err
 	}
 
-	v, err := req.show(ctx, form.Result{}, false)
+	v, err := req.unsubscribedView(ctx, &saved)
 	if err != nil {
 		return view{}, err
 	}
 	if saved.outdated { // the category has become essential
 		v.status = http.StatusConflict
 	}
+	return v, nil
+}
+
+// unsubscribedView has only a headline for a one-click request, whose response nobody sees.
+func (req *pageRequest) unsubscribedView(ctx context.Context, saved *outcome) (view, error) {
+	if !req.form.IsOneClick() {
+		return req.show(ctx, form.Result{}, false)
+	}
+
+	pref := *findPreference(saved.before, req.linked) // the defaults always have the link's own preference
+	pref.Enabled = pref.Essential
+
+	v := view{status: http.StatusOK}
+	v.setHeadline(req.words, &pref, false)
 	return v, nil
 }
 

@@ -24,6 +24,8 @@ type outcome struct {
 	blocked   bool      // a suppression stops one of the stored opt-ins
 	wrongTime bool
 
+	before []Preference // as they were when the checkboxes were saved
+
 	boxesDone  bool
 	timingDone bool
 }
@@ -128,20 +130,24 @@ func (c *Client) saveBoxes(ctx context.Context, id, source string, linked subjec
 			return err
 		}
 
-		defaults, err := c.defaultPreferences(ctx, q, linked)
-		if err != nil {
+		by := chooser{id: id, ref: ref, source: source}
+		if err := c.loadChooser(ctx, q, &by, linked); err != nil {
 			return err
 		}
 
-		by := chooser{id: id, ref: ref, source: source, defaults: defaults}
-		changes, outdated := entries.changes(defaults)
+		changes, outdated := entries.changes(by.defaults)
 		shown := func(s subject) time.Time { return entries.optOuts[s.boxValue()] }
-		changes, stale, err := c.withoutStale(ctx, q, &by, changes, shown)
-		if err != nil {
+		changes, stale := c.withoutStale(&by, changes, shown)
+
+		before := c.applyConsent(by.defaults, *by.stored)
+		if err := c.storeBoxes(ctx, q, &by, changes); err != nil {
+			return err
+		}
+		if err := c.turnOffEmptied(ctx, q, &by, before, changes); err != nil {
 			return err
 		}
 
-		after, err := c.storeBoxes(ctx, q, &by, changes)
+		blocked, err := c.hasBlockedOptIn(ctx, q, &by, changes)
 		if err != nil {
 			return err
 		}
@@ -150,7 +156,8 @@ func (c *Client) saveBoxes(ctx context.Context, id, source string, linked subjec
 			changes:  len(changes),
 			stale:    stale,
 			outdated: outdated || len(stale) > 0,
-			blocked:  hasBlockedOptIn(after, changes),
+			blocked:  blocked,
+			before:   before,
 		}
 		return nil
 	})
@@ -189,7 +196,7 @@ func findBox(defaults []Preference, s subject) (subject, bool) {
 }
 
 // storeBoxes turns whole channels off first. A topic that the user ticked in the same form is then an exception, as she saw it.
-func (c *Client) storeBoxes(ctx context.Context, q store.Querier, by *chooser, changes []Preference) ([]Preference, error) {
+func (c *Client) storeBoxes(ctx context.Context, q store.Querier, by *chooser, changes []Preference) error {
 	var channelsOff, others []Preference
 	for _, change := range changes {
 		if change.Category == AllCategories && !change.Enabled {
@@ -199,30 +206,28 @@ func (c *Client) storeBoxes(ctx context.Context, q store.Querier, by *chooser, c
 		}
 	}
 
-	var first, last []Preference
 	for _, step := range [][]Preference{channelsOff, others} {
-		if step == nil {
-			continue
+		if err := c.changePreferences(ctx, q, by, step); err != nil {
+			return err
 		}
-
-		before, after, err := c.changePreferences(ctx, q, by, step)
-		if err != nil {
-			return nil, err
-		}
-		if first == nil {
-			first = before
-		}
-		last = after
 	}
-
-	return c.turnOffEmptied(ctx, q, by, first, last, changes)
+	return nil
 }
 
-func hasBlockedOptIn(list, changes []Preference) bool {
+func (c *Client) hasBlockedOptIn(ctx context.Context, q store.Querier, by *chooser, changes []Preference) (bool, error) {
+	if !hasOptIn(changes) {
+		return false, nil
+	}
+
+	list, err := c.preferencesOf(ctx, q, by)
+	if err != nil {
+		return false, err
+	}
+
 	return slices.ContainsFunc(changes, func(change Preference) bool {
 		pref := findPreference(list, change.subject())
 		return change.Enabled && pref != nil && pref.Blocked != ""
-	})
+	}), nil
 }
 
 // timingEntries is the timing that the user changed, with what the form showed.

@@ -82,17 +82,11 @@ type pageState struct {
 func (s session) readState(ctx context.Context, linked subject) (pageState, error) {
 	c := s.client
 	state := pageState{tenant: s.tenant}
-	err := c.readUser(ctx, "get preferences", s.id, func(q store.Querier, user signer) error {
-		defaults, err := c.defaultPreferences(ctx, q, linked)
+	err := c.readUser(ctx, "get preferences", s.id, func(q store.Querier, user signer) (err error) {
+		state.list, state.consent, err = c.listPreferences(ctx, q, user.ref, linked)
 		if err != nil {
 			return err
 		}
-
-		state.consent, err = c.loadConsent(ctx, q, user.ref)
-		if err != nil {
-			return err
-		}
-		state.list = c.applyConsent(defaults, state.consent)
 
 		state.timing, err = c.readTiming(ctx, q, user.ref)
 		return err

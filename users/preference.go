@@ -83,44 +83,57 @@ func (p *Preference) appliesTo(s subject) bool {
 const essentialNamesSQL = `
 select p.category from @category_policies p where p.category = any($1::text[]) and ` + isEssentialSQL
 
+// essentialOfferedSQL selects among the declared categories and $1.
+const essentialOfferedSQL = `
+select p.category from @category_policies p
+ where p.category = any(array(select c.name from @user_categories c order by c.name) || $1::text) and ` + isEssentialSQL
+
 const isEssentialSQL = `not p.override and p.tenant = '' and p.rules ->> 'essential' = 'true'`
 
 // defaultPreferences returns an entry for each declared channel. It adds one for linked if that is set and is not declared,
 // because a link must keep working after its category has changed.
 func (c *Client) defaultPreferences(ctx context.Context, q store.Querier, linked subject) ([]Preference, error) {
-	categories, err := c.loadCategories(ctx, q)
-	if err != nil {
+	var found foundDefaults
+	if err := c.store.QueryAll(ctx, q, c.defaultsStmts(&found, linked)...); err != nil {
 		return nil, err
 	}
+	return found.list(linked), nil
+}
 
+// foundDefaults is the result of defaultsStmts.
+type foundDefaults struct {
+	categories map[string]Category
+	essential  map[string]bool
+}
+
+func (c *Client) defaultsStmts(found *foundDefaults, linked subject) []store.Stmt {
+	found.categories = map[string]Category{}
+	found.essential = map[string]bool{}
+
+	var name string
+	readEssential := c.stmt(essentialOfferedSQL, []any{linked.category}, []any{&name}, func() error {
+		found.essential[name] = true
+		return nil
+	})
+	return []store.Stmt{c.categoriesStmt(found.categories), readEssential}
+}
+
+func (f *foundDefaults) list(linked subject) []Preference {
 	list := []Preference{}
-	names := slices.Sorted(maps.Keys(categories))
-	for _, name := range names {
-		list = appendDefaults(list, name, categories[name])
+	for _, name := range slices.Sorted(maps.Keys(f.categories)) {
+		list = appendDefaults(list, name, f.categories[name])
 	}
 
 	if linked != (subject{}) && findPreference(list, linked) == nil {
-		title := cmp.Or(categories[linked.category].Title, linked.category)
+		title := cmp.Or(f.categories[linked.category].Title, linked.category)
 		list = append(list, Preference{Category: linked.category, Title: title, Channel: linked.channel, Enabled: true})
 		slices.SortStableFunc(list, func(a, b Preference) int { return cmp.Compare(a.Category, b.Category) })
 	}
 
-	var name string
-	essential := map[string]bool{}
-	args := []any{append(names, linked.category)}
-	targets := []any{&name}
-	err = c.query(ctx, q, essentialNamesSQL, args, targets, func() error {
-		essential[name] = true
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-
 	for i := range list {
-		list[i].Essential = essential[list[i].Category]
+		list[i].Essential = f.essential[list[i].Category]
 	}
-	return list, nil
+	return list
 }
 
 // appendDefaults adds the default preference for each channel and fallback of a category.
@@ -155,45 +168,45 @@ func (c *Client) listPreferences(
 	q store.Querier,
 	ref uuid.UUID,
 	linked subject,
-) ([]Preference, []contactSuppressions, error) {
-	list, err := c.defaultPreferences(ctx, q, linked)
+) ([]Preference, consent, error) {
+	var defaults foundDefaults
+	stored, err := c.loadConsent(ctx, q, ref, c.defaultsStmts(&defaults, linked)...)
 	if err != nil {
-		return nil, nil, err
+		return nil, consent{}, err
 	}
-	return c.applyChoices(ctx, q, ref, list)
-}
-
-// applyChoices returns a user's preferences, given the result of defaultPreferences.
-func (c *Client) applyChoices(
-	ctx context.Context,
-	q store.Querier,
-	ref uuid.UUID,
-	defaults []Preference,
-) ([]Preference, []contactSuppressions, error) {
-	stored, err := c.loadConsent(ctx, q, ref)
-	if err != nil {
-		return nil, nil, err
-	}
-	return c.applyConsent(defaults, stored), stored.contacts, nil
+	return c.applyConsent(defaults.list(linked), stored), stored, nil
 }
 
 // consent is everything stored that decides a user's preferences.
 type consent struct {
 	chosen   choices
 	contacts []contactSuppressions
+	secret   store.Secret // of the suppression list
 }
 
-func (c *Client) loadConsent(ctx context.Context, q store.Querier, ref uuid.UUID) (consent, error) {
-	all, err := c.loadChoices(ctx, q, ref)
+// loadConsent also runs the statements first, which share its first round trip.
+func (c *Client) loadConsent(ctx context.Context, q store.Querier, ref uuid.UUID, first ...store.Stmt) (consent, error) {
+	var stored consent
+	var found foundChoices
+	own := []store.Stmt{
+		c.choicesStmt(&found, ref),
+		c.suppressibleStmt(&stored.contacts, ref),
+		c.store.SecretStmt(&stored.secret),
+	}
+	if err := c.store.QueryAll(ctx, q, slices.Concat(first, own)...); err != nil {
+		return consent{}, err
+	}
+
+	addresses := append(found.pastAddresses(), canonicalsOf(stored.contacts)...)
+	entries, err := c.store.ReadSuppressionsWith(ctx, q, stored.secret, addresses)
 	if err != nil {
 		return consent{}, err
 	}
 
-	contacts, err := c.loadSuppressible(ctx, q, ref)
-	if err != nil {
-		return consent{}, err
-	}
-	return consent{chosen: all[ref], contacts: contacts}, nil
+	found.addPastOptOuts(entries)
+	stored.chosen = found.byRef[ref]
+	addEntries(stored.contacts, ref, entries)
+	return stored, nil
 }
 
 func (c *Client) applyConsent(defaults []Preference, stored consent) []Preference {

@@ -40,13 +40,16 @@ func (c *Client) SetPreferences(ctx context.Context, id string, changes ...Prefe
 			return err
 		}
 
-		defaults, err := c.defaultPreferences(ctx, q, subject{})
-		if err != nil {
+		by := chooser{id: id, ref: ref, source: fromAPI}
+		if err := c.loadChooser(ctx, q, &by, subject{}); err != nil {
 			return err
 		}
 
-		by := chooser{id: id, ref: ref, source: fromAPI, defaults: defaults}
-		_, list, err = c.changePreferences(ctx, q, &by, changes)
+		if err := c.changePreferences(ctx, q, &by, changes); err != nil {
+			return err
+		}
+
+		list, err = c.preferencesOf(ctx, q, &by)
 		return err
 	})
 	if err != nil {
@@ -82,31 +85,32 @@ func (c *Client) setOwnPreferences(
 			return err
 		}
 
-		defaults, err := c.defaultPreferences(ctx, q, subject{})
-		if err != nil {
+		by := chooser{id: id, ref: ref, source: fromToken}
+		if err := c.loadChooser(ctx, q, &by, subject{}); err != nil {
 			return err
 		}
 
-		by := chooser{id: id, ref: ref, source: fromToken, defaults: defaults}
 		if needsCheck {
-			if err := c.refuseStale(ctx, q, &by, changes, shown); err != nil {
+			if err := c.refuseStale(&by, changes, shown); err != nil {
 				return err
 			}
 		}
 
-		before, after, err := c.changePreferences(ctx, q, &by, changes)
+		before := c.applyConsent(by.defaults, *by.stored)
+		if err := c.changePreferences(ctx, q, &by, changes); err != nil {
+			return err
+		}
+		if err := c.turnOffEmptied(ctx, q, &by, before, changes); err != nil {
+			return err
+		}
+
+		list, err = c.preferencesOf(ctx, q, &by)
 		if err != nil {
 			return err
 		}
 
-		list, err = c.turnOffEmptied(ctx, q, &by, before, after, changes)
-		if err != nil {
-			return err
-		}
-
-		stored, err := c.loadConsent(ctx, q, ref)
-		latestOptOut = stored.latestOptOut()
-		return err
+		latestOptOut = by.stored.latestOptOut()
+		return nil
 	})
 	return list, latestOptOut, err
 }
@@ -117,74 +121,108 @@ type chooser struct {
 	ref      uuid.UUID
 	source   string
 	defaults []Preference
+	declared map[string]Category
+	stored   *consent // nil from a change until preferencesOf reads it again
 
 	// seenOptOut, if set, keeps the suppressions that are newer. Their writers know only an address, and so take no lock of a user.
 	seenOptOut time.Time
 }
 
-// turnOffEmptied follows a user's own changes, and returns the resulting preferences. A user who turns off a category's last
-// channel means the whole category.
-func (c *Client) turnOffEmptied(
-	ctx context.Context, q store.Querier, by *chooser, before, after, changes []Preference,
-) ([]Preference, error) {
-	emptied, err := c.emptiedCategories(ctx, q, before, after, changes)
+// loadChooser reads the defaults and the consent of by.
+func (c *Client) loadChooser(ctx context.Context, q store.Querier, by *chooser, linked subject) error {
+	var found foundDefaults
+	stored, err := c.loadConsent(ctx, q, by.ref, c.defaultsStmts(&found, linked)...)
 	if err != nil {
-		return nil, err
-	}
-	if len(emptied) == 0 {
-		return after, nil
+		return err
 	}
 
-	_, list, err := c.changePreferences(ctx, q, by, emptied)
-	return list, err
+	by.defaults = found.list(linked)
+	by.declared = found.categories
+	by.stored = &stored
+	return nil
 }
 
-func (c *Client) changePreferences(
-	ctx context.Context, q store.Querier, by *chooser, changes []Preference,
-) (before, after []Preference, err error) {
-	before, contacts, err := c.applyChoices(ctx, q, by.ref, by.defaults)
-	if err != nil {
-		return nil, nil, err
+// preferencesOf returns the user's current preferences. It reads them only once between two changes.
+func (c *Client) preferencesOf(ctx context.Context, q store.Querier, by *chooser) ([]Preference, error) {
+	if by.stored == nil {
+		stored, err := c.loadConsent(ctx, q, by.ref)
+		if err != nil {
+			return nil, err
+		}
+		by.stored = &stored
 	}
-	for i := range contacts {
-		contacts[i].keepAfter = by.seenOptOut
+	return c.applyConsent(by.defaults, *by.stored), nil
+}
+
+// turnOffEmptied follows a user's own changes. A user who turns off a category's last channel means the whole category.
+func (c *Client) turnOffEmptied(ctx context.Context, q store.Querier, by *chooser, before, changes []Preference) error {
+	after, err := c.preferencesOf(ctx, q, by)
+	if err != nil {
+		return err
+	}
+
+	emptied := emptiedCategories(by.declared, before, after, changes)
+	if len(emptied) == 0 {
+		return nil
+	}
+	return c.changePreferences(ctx, q, by, emptied)
+}
+
+func (c *Client) changePreferences(ctx context.Context, q store.Querier, by *chooser, changes []Preference) error {
+	before, err := c.preferencesOf(ctx, q, by)
+	if err != nil {
+		return err
 	}
 
 	wanted, err := checkChanges("", by.defaults, before, changes)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
 	if len(wanted) == 0 {
-		return before, before, nil
+		return nil
 	}
 
-	if err := c.shareOptOuts(ctx, q, by.ref, wanted, contacts); err != nil {
-		return nil, nil, err
+	stored := by.stored
+	by.stored = nil
+	for i := range stored.contacts {
+		stored.contacts[i].keepAfter = by.seenOptOut
 	}
+
+	if err := c.shareOptOuts(ctx, q, wanted, stored.contacts); err != nil {
+		return err
+	}
+
+	// An opt-out of what is already off causes no event, and decides about no due item.
+	var due []dueItem
+	hasEffect := func(pref Preference) bool { return pref.Enabled || pref.Category == "" || wasEnabled(before, &pref) }
+	if slices.ContainsFunc(wanted, hasEffect) {
+		var derived []store.Suppression
+		readOthers := c.store.UserOptOutsStmt(&derived, c.tenant, canonicalsOf(stored.contacts))
+		if err := c.store.QueryAll(ctx, q, readOthers, c.dueItemsStmt(&due, by.ref)); err != nil {
+			return err
+		}
+		addOthers(stored.contacts, by.ref, derived)
+	}
+
 	if err := c.writePreferenceEvents(ctx, q, by.id, by.ref, before, wanted); err != nil {
-		return nil, nil, err
+		return err
+	}
+	if err := c.showFound(ctx, q, due, by.ref); err != nil { // items that are already due follow the earlier choice
+		return err
 	}
 	if err := c.storePreferences(ctx, q, by.ref, by.source, wanted); err != nil {
-		return nil, nil, err
+		return err
 	}
-	if err := c.updateSuppressions(ctx, q, before, wanted, contacts); err != nil {
-		return nil, nil, err
-	}
-
-	after, _, err = c.applyChoices(ctx, q, by.ref, by.defaults)
-	if err != nil {
-		return nil, nil, err
-	}
-	return before, after, nil
+	return c.updateSuppressions(ctx, q, before, wanted, stored)
 }
 
 // emptiedCategories returns an opt-out for each category whose last channel changes has turned off. A fallback does not count,
 // because it stops with its primary. A link can name an undeclared category, whose other channels are unknown.
-func (c *Client) emptiedCategories(ctx context.Context, q store.Querier, before, after, changes []Preference) ([]Preference, error) {
+func emptiedCategories(declared map[string]Category, before, after, changes []Preference) []Preference {
 	var emptied []Preference
 	for _, change := range changes {
 		pref := findPreference(before, change.subject())
-		if change.Enabled || pref == nil || !pref.Enabled {
+		if change.Enabled || pref == nil || !pref.Enabled || declared[pref.Category].Via == nil {
 			continue
 		}
 
@@ -197,17 +235,7 @@ func (c *Client) emptiedCategories(ctx context.Context, q store.Querier, before,
 		}
 	}
 
-	if emptied == nil {
-		return nil, nil
-	}
-
-	declared, err := c.loadCategories(ctx, q)
-	if err != nil {
-		return nil, err
-	}
-
-	undeclared := func(pref Preference) bool { return declared[pref.Category].Via == nil }
-	return slices.DeleteFunc(emptied, undeclared), nil
+	return emptied
 }
 
 // checkChanges returns changes in their declared spelling, with an empty Category for a whole channel. A whole category becomes
@@ -387,10 +415,6 @@ update @user_preferences p set enabled = true, changed_at = 'epoch', reset_at = 
 )
 
 func (c *Client) storePreferences(ctx context.Context, q store.Querier, ref uuid.UUID, source string, wanted []Preference) error {
-	if err := c.showDue(ctx, q, ref); err != nil { // items that are already due follow the earlier choice
-		return err
-	}
-
 	var rows columns
 	var turnedOn []string
 	for _, pref := range wanted {
@@ -399,7 +423,7 @@ func (c *Client) storePreferences(ctx context.Context, q store.Querier, ref uuid
 		case pref.Channel == AllChannels:
 			turnedOn = append(turnedOn, category)
 		case pref.Category == "" && pref.Enabled:
-			if err := c.exec(ctx, q, turnChannelOnSQL, c.tenant, ref, string(pref.Channel)); err != nil {
+			if err := c.execLater(ctx, q, turnChannelOnSQL, c.tenant, ref, string(pref.Channel)); err != nil {
 				return err
 			}
 		default:
@@ -408,13 +432,13 @@ func (c *Client) storePreferences(ctx context.Context, q store.Querier, ref uuid
 	}
 
 	if rows != nil {
-		if err := c.exec(ctx, q, storePreferencesSQL, rows.args(c.tenant, ref, source)...); err != nil {
+		if err := c.execLater(ctx, q, storePreferencesSQL, rows.args(c.tenant, ref, source)...); err != nil {
 			return err
 		}
 	}
 
 	for _, name := range turnedOn {
-		if err := c.exec(ctx, q, turnCategoryOnSQL, c.tenant, ref, name, "infinity"); err != nil {
+		if err := c.execLater(ctx, q, turnCategoryOnSQL, c.tenant, ref, name, "infinity"); err != nil {
 			return err
 		}
 	}

@@ -226,6 +226,27 @@ select u.ref, x.* from unnest($1::text[]::uuid[]) u (ref)
 // loadChoices returns the choices of users in any tenants, by ref. An unsubscribe entry of a past address counts as one, so it
 // follows the user to a new address, even if an old link creates it later. The worker applies the entries of the current address.
 func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.UUID) (map[uuid.UUID]choices, error) {
+	var found foundChoices
+	if err := c.store.QueryAll(ctx, q, c.choicesStmt(&found, refs...)); err != nil {
+		return nil, err
+	}
+
+	entries, err := c.store.ReadSuppressions(ctx, q, found.pastAddresses())
+	if err != nil {
+		return nil, err
+	}
+
+	found.addPastOptOuts(entries)
+	return found.byRef, nil
+}
+
+// foundChoices is the result of choicesSQL.
+type foundChoices struct {
+	byRef map[uuid.UUID]choices
+	past  []choiceRow
+}
+
+func (c *Client) choicesStmt(found *foundChoices, refs ...uuid.UUID) store.Stmt {
 	var row choiceRow
 	var at, sourceAt, offAt pgtype.Timestamptz
 	var offSource string
@@ -245,14 +266,14 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 	}
 
 	all := map[uuid.UUID]choices{}
-	var past []choiceRow
-	err := c.query(ctx, q, choicesSQL, []any{uuid.UUIDs(refs).Strings()}, targets, func() error {
+	found.byRef = all
+	return c.stmt(choicesSQL, []any{uuid.UUIDs(refs).Strings()}, targets, func() error {
 		row.at = at.Time
 		row.sourceAt = sourceAt.Time
 		if row.address == "" {
 			all[row.ref] = append(all[row.ref], row.choice)
 		} else {
-			past = append(past, row)
+			found.past = append(found.past, row)
 		}
 
 		if offAt.Valid {
@@ -260,36 +281,26 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 		}
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
+}
 
-	if err := c.addPastOptOuts(ctx, q, all, past); err != nil {
-		return nil, err
+func (f *foundChoices) pastAddresses() []string {
+	var addresses []string
+	for _, row := range f.past {
+		addresses = append(addresses, row.address)
 	}
-	return all, nil
+	return addresses
 }
 
 // addPastOptOuts adds the unsubscribe entries of past addresses to their users' choices.
-func (c *Client) addPastOptOuts(ctx context.Context, q store.Querier, all map[uuid.UUID]choices, past []choiceRow) error {
-	var addresses []string
-	for _, row := range past {
-		addresses = append(addresses, row.address)
-	}
-
-	entries, err := c.store.ReadSuppressions(ctx, q, addresses)
-	if err != nil {
-		return err
-	}
-
-	for _, row := range past {
+func (f *foundChoices) addPastOptOuts(entries map[string][]store.Suppression) {
+	for _, row := range f.past {
 		for _, entry := range entries[row.address] {
 			at, ok := entry.IsOptOutOf(row.ref, row.tenant, string(row.channel), row.at)
 			if !ok {
 				continue
 			}
 
-			all[row.ref] = append(all[row.ref], choice{
+			f.byRef[row.ref] = append(f.byRef[row.ref], choice{
 				subject:  subject{category: entry.Category, channel: row.channel},
 				at:       at,
 				fixed:    entry.Source != store.FromPreference,
@@ -298,6 +309,4 @@ func (c *Client) addPastOptOuts(ctx context.Context, q store.Querier, all map[uu
 			})
 		}
 	}
-
-	return nil
 }

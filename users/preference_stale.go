@@ -58,7 +58,7 @@ func (c *Client) lockForOwnChange(ctx context.Context, q store.Querier, id strin
 			return uuid.Nil, err
 		}
 	}
-	return ref, c.lock(ctx, q, "preferences "+ref.String())
+	return ref, c.execLater(ctx, q, lockNameSQL, c.nameInTenant("preferences "+ref.String()))
 }
 
 func hasOptIn(changes []Preference) bool {
@@ -66,18 +66,13 @@ func hasOptIn(changes []Preference) bool {
 }
 
 // withoutStale removes the opt-ins that would reverse a later opt-out than the user was shown, and sets by.seenOptOut.
-// The caller must have called lockForOwnChange.
-func (c *Client) withoutStale(
-	ctx context.Context, q store.Querier, by *chooser, changes []Preference, shown func(subject) time.Time,
-) (current []Preference, stale []subject, err error) {
+// The caller must have called lockForOwnChange, and then loadChooser.
+func (c *Client) withoutStale(by *chooser, changes []Preference, shown func(subject) time.Time) (current []Preference, stale []subject) {
 	if !hasOptIn(changes) {
-		return changes, nil, nil
+		return changes, nil
 	}
 
-	stored, err := c.loadConsent(ctx, q, by.ref)
-	if err != nil {
-		return nil, nil, err
-	}
+	stored := *by.stored
 	list := c.applyConsent(by.defaults, stored)
 	by.seenOptOut = stored.latestOptOut()
 
@@ -89,15 +84,12 @@ func (c *Client) withoutStale(
 			current = append(current, change)
 		}
 	}
-	return current, stale, nil
+	return current, stale
 }
 
 // refuseStale is like withoutStale for a request that stores all of its changes or none.
-func (c *Client) refuseStale(ctx context.Context, q store.Querier, by *chooser, changes []Preference, shown time.Time) error {
-	_, stale, err := c.withoutStale(ctx, q, by, changes, func(subject) time.Time { return shown })
-	if err != nil {
-		return err
-	}
+func (c *Client) refuseStale(by *chooser, changes []Preference, shown time.Time) error {
+	_, stale := c.withoutStale(by, changes, func(subject) time.Time { return shown })
 	if len(stale) > 0 {
 		return invalid("Preferences", "must not turn on what was turned off after it was shown")
 	}

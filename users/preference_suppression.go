@@ -35,37 +35,34 @@ select k.channel, k.canonical, k.address, k.device, k.removed_at is not null fro
            select from @user_contacts o
             where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.ref <> k.ref offset 0))`
 
-func (c *Client) loadSuppressible(ctx context.Context, q store.Querier, ref uuid.UUID) ([]contactSuppressions, error) {
+func (c *Client) suppressibleStmt(into *[]contactSuppressions, ref uuid.UUID) store.Stmt {
 	var contact contactSuppressions
 	targets := []any{(*string)(&contact.channel), &contact.canonical, &contact.address, &contact.device, &contact.past}
-
-	var all []contactSuppressions
-	var addresses []string
-	err := c.query(ctx, q, suppressibleSQL, []any{c.tenant, ref}, targets, func() error {
-		all = append(all, contact)
-		addresses = append(addresses, contact.canonical)
+	return c.stmt(suppressibleSQL, []any{c.tenant, ref}, targets, func() error {
+		*into = append(*into, contact)
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
+}
 
-	entries, err := c.store.ReadSuppressions(ctx, q, addresses)
-	if err != nil {
-		return nil, err
+func canonicalsOf(contacts []contactSuppressions) []string {
+	addresses := make([]string, len(contacts))
+	for i := range contacts {
+		addresses[i] = contacts[i].canonical
 	}
+	return addresses
+}
 
-	for i := range all {
-		for _, entry := range entries[all[i].canonical] {
+// addEntries gives the contacts of the user ref their entries.
+func addEntries(contacts []contactSuppressions, ref uuid.UUID, entries map[string][]store.Suppression) {
+	for i := range contacts {
+		for _, entry := range entries[contacts[i].canonical] {
 			if entry.Spares(ref) {
-				all[i].others = append(all[i].others, entry)
+				contacts[i].others = append(contacts[i].others, entry)
 			} else {
-				all[i].entries = append(all[i].entries, entry)
+				contacts[i].entries = append(contacts[i].entries, entry)
 			}
 		}
 	}
-
-	return all, nil
 }
 
 // removedByOptIn reports whether opting in to a category on a channel removes entry. The name is empty for a whole channel. An entry
@@ -136,14 +133,10 @@ func (c *Client) liftsSuppression(pref *Preference, contact *contactSuppressions
 }
 
 // shareOptOuts turns the entries that wanted will remove into preferences of their addresses' users, because any of them may have
-// opted out. It then adds the other users' preferences to contacts.
-func (c *Client) shareOptOuts(
-	ctx context.Context, q store.Querier, ref uuid.UUID, wanted []Preference, contacts []contactSuppressions,
-) error {
+// opted out.
+func (c *Client) shareOptOuts(ctx context.Context, q store.Querier, wanted []Preference, contacts []contactSuppressions) error {
 	var ids []uuid.UUID
-	var addresses []string
 	for _, contact := range contacts {
-		addresses = append(addresses, contact.canonical)
 		for _, entry := range contact.entries {
 			if slices.ContainsFunc(wanted, func(pref Preference) bool { return c.liftsSuppression(&pref, &contact, &entry) }) {
 				ids = append(ids, entry.ID)
@@ -151,15 +144,11 @@ func (c *Client) shareOptOuts(
 		}
 	}
 
-	if err := c.store.ShareOptOuts(ctx, q, addresses, c.tenant, ids); err != nil {
-		return err
-	}
+	return c.store.ShareOptOuts(ctx, q, canonicalsOf(contacts), c.tenant, ids)
+}
 
-	derived, err := c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Tenant: &c.tenant, Addresses: addresses})
-	if err != nil {
-		return err
-	}
-
+// addOthers gives the contacts of the user ref the entries that other users' preferences stand for.
+func addOthers(contacts []contactSuppressions, ref uuid.UUID, derived []store.Suppression) {
 	for _, entry := range derived {
 		for i := range contacts {
 			if entry.Owner != ref && entry.Address == contacts[i].canonical {
@@ -167,7 +156,6 @@ func (c *Client) shareOptOuts(
 			}
 		}
 	}
-	return nil
 }
 
 // wasEnabled returns the previous state of what pref is about.
@@ -180,9 +168,7 @@ func wasEnabled(before []Preference, pref *Preference) bool {
 
 // updateSuppressions removes the entries that opt-ins reverse, and writes one event for each address and change. There is none
 // while another user's opt-out keeps the address unsubscribed.
-func (c *Client) updateSuppressions(
-	ctx context.Context, q store.Querier, before, wanted []Preference, contacts []contactSuppressions,
-) error {
+func (c *Client) updateSuppressions(ctx context.Context, q store.Querier, before, wanted []Preference, stored *consent) error {
 	var added, removed []store.Suppression
 	for _, pref := range wanted {
 		if pref.Channel == AllChannels { // its channels have their own entries
@@ -190,7 +176,7 @@ func (c *Client) updateSuppressions(
 		}
 
 		changed := wasEnabled(before, &pref) != pref.Enabled
-		for _, contact := range contacts {
+		for _, contact := range stored.contacts {
 			if !covers(pref.Channel, contact.channel) {
 				continue
 			}
@@ -201,6 +187,11 @@ func (c *Client) updateSuppressions(
 			}
 			if !announce {
 				continue
+			}
+
+			// The choice may wait for another change of its row, whose event must be the older one.
+			if err := store.Flush(ctx, q); err != nil {
+				return err
 			}
 
 			event := store.Suppression{
@@ -222,10 +213,10 @@ func (c *Client) updateSuppressions(
 		}
 	}
 
-	if err := c.store.AnnounceOptOuts(ctx, q, notifyqtype.TopicSuppressionAdded, added); err != nil {
+	if err := c.store.AnnounceOptOuts(ctx, q, stored.secret, notifyqtype.TopicSuppressionAdded, added); err != nil {
 		return err
 	}
-	return c.store.AnnounceOptOuts(ctx, q, notifyqtype.TopicSuppressionRemoved, removed)
+	return c.store.AnnounceOptOuts(ctx, q, stored.secret, notifyqtype.TopicSuppressionRemoved, removed)
 }
 
 // updateContactSuppressions removes the entries of contact that pref lifts. It reports whether the caller must write an event

@@ -255,7 +255,8 @@ func TestALinkOutlivesItsChannel(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, Via{Channel: sms})
 	require.NoError(t, s.all.SetCategory(s.ctx, "other", Category{Via: []Via{{Channel: sms}}}))
-	require.Equal(t, 1, strings.Count(s.post(s.link(), oneClick), "<legend>News</legend>"))
+	require.Equal(t, 1, strings.Count(s.post(s.link(), "action=unsubscribe"), "<legend>News</legend>"))
+	require.Contains(t, s.post(s.link(), oneClick), "You are unsubscribed")
 	require.NoError(t, s.all.SetCategory(s.ctx, "news", Category{Via: []Via{{Channel: email}}}))
 	require.False(t, s.preference(email).Enabled)
 }

@@ -73,20 +73,28 @@ type dueItem struct {
 // off. q is the pool or a transaction. In a read-only transaction, the items stay hidden.
 func (c *Client) showDue(ctx context.Context, q store.Querier, refs ...uuid.UUID) error {
 	var due []dueItem
-	var item dueItem
-	targets := []any{&item.id, &item.tenant, &item.ref, &item.key, &item.category, &item.resumedAt, &item.expired}
-	err := c.query(ctx, q, dueItemsSQL, []any{uuid.UUIDs(refs).Strings()}, targets, func() error {
-		due = append(due, item)
-		return nil
-	})
-	if err != nil {
+	if err := c.store.QueryAll(ctx, q, c.dueItemsStmt(&due, refs...)); err != nil {
 		return err
 	}
+	return c.showFound(ctx, q, due, refs...)
+}
+
+func (c *Client) dueItemsStmt(into *[]dueItem, refs ...uuid.UUID) store.Stmt {
+	var item dueItem
+	targets := []any{&item.id, &item.tenant, &item.ref, &item.key, &item.category, &item.resumedAt, &item.expired}
+	return c.stmt(dueItemsSQL, []any{uuid.UUIDs(refs).Strings()}, targets, func() error {
+		*into = append(*into, item)
+		return nil
+	})
+}
+
+// showFound is showDue for the result of dueItemsStmt.
+func (c *Client) showFound(ctx context.Context, q store.Querier, due []dueItem, refs ...uuid.UUID) error {
 	if len(due) == 0 {
 		return nil
 	}
 
-	err = store.Atomically(ctx, q, nil, func(unit *store.Unit) error { return c.showItems(ctx, unit, refs, due) })
+	err := store.Atomically(ctx, q, nil, func(unit *store.Unit) error { return c.showItems(ctx, unit, refs, due) })
 	if store.IsReadOnly(err) {
 		return nil
 	}

@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"fmt"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -45,6 +47,92 @@ func (a *app) countedPool() (*pgxpool.Pool, *atomic.Int32) {
 	}), writes
 }
 
+// oneConnOf returns a pool with one connection like those of pool. It is never pinged, and keeps its prepared statements.
+func (a *app) oneConnOf(pool *pgxpool.Pool) *pgxpool.Pool {
+	cfg := pool.Config()
+	cfg.MaxConns = 1
+	cfg.ShouldPing = func(context.Context, pgxpool.ShouldPingParams) bool { return false }
+	cfg.AfterConnect = nil
+	single, err := pgxpool.NewWithConfig(a.t.Context(), cfg)
+	require.NoError(a.t, err)
+	a.t.Cleanup(single.Close)
+	return single
+}
+
+func TestRequestsTakeFewRoundTrips(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	if dbtest.OnCitus(t) {
+		t.Skip("Citus has other inserts")
+	}
+
+	root, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email}), t.Context()
+	root.setPolicy(notifyq.Policy{Unsubscribe: true})
+	pool, writes := root.countedPool()
+	own := newAppOn(t, root.db, root.oneConnOf(pool))
+	a, handler := own.tenant("acme"), own.Handler()
+
+	// Ann's call prepares the statements, and Ben's is counted.
+	check := func(name string, want int, call func(id string)) {
+		call("ann")
+		writes.Store(0)
+		call("ben")
+		assert.EqualValues(t, want, writes.Load(), name)
+	}
+	serve := func(method, target, token, body string) string {
+		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, method, target, strings.NewReader(body))
+		r.Header.Set("Authorization", "Bearer "+token)
+		handler.ServeHTTP(w, r)
+		require.Equal(t, http.StatusOK, w.Code, w.Body.String())
+		return w.Body.String()
+	}
+
+	// Without any entry, there is no secret and the list is not searched.
+	_, err := a.queue.Suppressions().Add(ctx, notifyq.Suppression{Channel: email, Address: "other@example.com"}, op)
+	require.NoError(t, err)
+
+	check("a new user", 8, func(id string) { a.put(person(id, id+"@example.com")) })
+
+	root.tenant("acme").notify(news("first", "ann", "ben")) // its wake-up must not be counted
+	root.run(0)
+	sent := map[string]notifyq.Delivery{}
+	tokens := map[string]string{}
+	for _, d := range root.provider.Deliveries() {
+		id, _, _ := strings.Cut(d.Recipient, "@")
+		token, err := a.Token(ctx, id, 0)
+		require.NoError(t, err)
+		sent[id] = d
+		tokens[id] = token
+	}
+
+	// With ReportEvents, a report's wake-up would be counted at any later moment.
+	withoutEvents, err := notifyq.NewClient(own.pool, dbtest.WithMargins(notifyq.ClientConfig{Schema: root.db.Schema}))
+	require.NoError(t, err)
+	check("a report", 8, func(id string) {
+		report := notifyq.Report{Provider: "test", JobID: sent[id].Key, Kind: notifyq.ReportDelivered}
+		result, err := withoutEvents.RecordReports(ctx, []notifyq.Report{report})
+		require.NoError(t, err)
+		require.Equal(t, 1, result.Stored)
+	})
+	check("GET /me/inbox", 2, func(id string) { require.Contains(t, serve("GET", "/me/inbox", tokens[id], ""), "first") })
+	check("Inbox", 2, func(id string) {
+		_, err := a.Inbox(ctx, id, users.InboxParams{})
+		require.NoError(t, err)
+	})
+	check("the preference page", 5, func(id string) { serve("GET", sent[id].UnsubscribeURL, "", "") })
+
+	oneClick := func(id string) {
+		require.Contains(t, serve("POST", sent[id].UnsubscribeURL, "", "List-Unsubscribe=One-Click"), "You are unsubscribed")
+	}
+	check("one click", 9, oneClick)
+
+	for id := range sent {
+		a.prefer(id, email, true)
+		a.prefer(id, users.Inbox, false)
+	}
+	check("one click on the category's last channel", 10, oneClick)
+}
+
 func TestNotifyTakesFewRoundTrips(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
@@ -79,13 +167,7 @@ func TestNotifyTakesFewRoundTrips(t *testing.T) {
 		}))
 	}
 
-	cfg := pool.Config()
-	cfg.MaxConns, cfg.ShouldPing = 1, func(context.Context, pgxpool.ShouldPingParams) bool { return false }
-	cfg.AfterConnect = nil
-	single, err := pgxpool.NewWithConfig(ctx, cfg)
-	require.NoError(t, err)
-	defer single.Close()
-	own, err := users.New(single, root.queue, users.Config{Templates: a.templates, URL: "https://example.com"})
+	own, err := users.New(root.oneConnOf(pool), root.queue, users.Config{Templates: a.templates, URL: "https://example.com"})
 	require.NoError(t, err)
 	check("own", own.ForTenant("acme"), 3)
 

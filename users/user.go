@@ -556,7 +556,7 @@ func (c *Client) storeAddresses(ctx context.Context, q store.Querier, added, rem
 
 	var addedCanonicals []string
 	if added != nil {
-		if err := c.exec(ctx, q, addContactsSQL, added.args(c.tenant, false)...); err != nil {
+		if err := c.execLater(ctx, q, addContactsSQL, added.args(c.tenant, false)...); err != nil {
 			return err
 		}
 		addedCanonicals = added[addedCanonicalColumn]
@@ -564,7 +564,7 @@ func (c *Client) storeAddresses(ctx context.Context, q store.Querier, added, rem
 
 	var removedRefs, removedCanonicals []string
 	if removed != nil {
-		if err := c.exec(ctx, q, removeAddressesSQL, removed.args()...); err != nil {
+		if err := c.execLater(ctx, q, removeAddressesSQL, removed.args()...); err != nil {
 			return err
 		}
 		removedRefs = removed[removedRefColumn]
@@ -584,7 +584,7 @@ func (c *Client) storeAddresses(ctx context.Context, q store.Querier, added, rem
 	if removed == nil {
 		return nil
 	}
-	return c.exec(ctx, q, forgetContactsSQL, c.tenant, false, removedRefs, maxPastContacts)
+	return c.execLater(ctx, q, forgetContactsSQL, c.tenant, false, removedRefs, maxPastContacts)
 }
 
 const userSQL = `

@@ -125,6 +125,17 @@ func (c *Client) InTx(ctx context.Context, do func(q store.Querier) error) error
 	return dbpool.InTx(ctx, c.Pool, c.Store, do)
 }
 
+// InUnit is like InTx, but begins and commits in fewer round trips.
+func (c *Client) InUnit(ctx context.Context, do func(unit *store.Unit) error) error {
+	if c.ScopeErr != nil {
+		return c.ScopeErr
+	}
+	if err := c.Store.Detect(ctx, c.Pool); err != nil {
+		return err
+	}
+	return dbpool.RetryConflicts(ctx, func() error { return store.Atomically(ctx, c.Pool, nil, do) })
+}
+
 // InPieces is like InTx but retries with a smaller limit after a statement timeout.
 func (c *Client) InPieces(ctx context.Context, limit int, do func(q store.Querier, limit int) error) error {
 	const shrinkFactor = 4

@@ -105,8 +105,7 @@ func (s *Store) fanOutEvents(ctx context.Context, q Querier, events []DetailedEv
 	if len(events) == 0 {
 		return nil
 	}
-	_, err := q.Exec(ctx, s.sql(fanOutEventsSQL), hashedEventArgs(events)...)
-	return err
+	return execLater(ctx, q, s.sql(fanOutEventsSQL), hashedEventArgs(events)...)
 }
 
 // eraseDeliveriesSQL is for events whose bodies contain the address.

@@ -106,6 +106,12 @@ func (s *Store) UserOptOuts(ctx context.Context, q Querier, filter SuppressionFi
 	return s.listOptOuts(ctx, q, &filter, Cursor{At: farFuture, ID: uuid.Max}, math.MaxInt32)
 }
 
+// UserOptOutsStmt is UserOptOuts for a tenant's addresses, as a statement.
+func (s *Store) UserOptOutsStmt(into *[]Suppression, tenant string, addresses []string) Stmt {
+	args := optOutArgs(addresses, &SuppressionFilter{Tenant: &tenant}, Cursor{At: farFuture, ID: uuid.Max}, math.MaxInt32)
+	return Stmt{SQL: s.sql(optOutsByAddressSQL), Args: args, Collect: collectInto(into, scanOptOut)}
+}
+
 func (s *Store) listOptOuts(
 	ctx context.Context, q Querier, filter *SuppressionFilter, before Cursor, limit int,
 ) ([]Suppression, error) {
@@ -148,11 +154,15 @@ func (s *Store) optOutsByID(ctx context.Context, q Querier, filter *SuppressionF
 func (s *Store) readOptOuts(
 	ctx context.Context, q Querier, st statement, keys []string, filter *SuppressionFilter, before Cursor, limit int,
 ) ([]Suppression, error) {
+	return collectWithForcedPlan(ctx, s, q, s.sql(st), optOutArgs(keys, filter, before, limit), scanOptOut)
+}
+
+func optOutArgs(keys []string, filter *SuppressionFilter, before Cursor, limit int) []any {
 	if !filter.Until.IsZero() && !filter.Until.After(before.At) {
 		before = Cursor{At: filter.Until}
 	}
 
-	args := []any{
+	return []any{
 		keys,
 		filter.Tenant,
 		filter.Channel,
@@ -162,7 +172,6 @@ func (s *Store) readOptOuts(
 		pgUUID(before.ID),
 		limit,
 	}
-	return collectWithForcedPlan(ctx, s, q, s.sql(st), args, scanOptOut)
 }
 
 func scanOptOut(row pgx.CollectableRow) (Suppression, error) {
@@ -336,7 +345,7 @@ func (s *Store) RemoveUserOptOuts(ctx context.Context, q Querier, removal Remova
 		events = append(events, entry)
 	}
 
-	return len(found), s.AnnounceOptOuts(ctx, q, notifyqtype.TopicSuppressionRemoved, events)
+	return len(found), s.AnnounceOptOuts(ctx, q, Secret{}, notifyqtype.TopicSuppressionRemoved, events)
 }
 
 // resetOptOut resets the preference from which e is derived, and writes the restore event.

@@ -66,15 +66,15 @@ func (s *Store) WriteRestoreEvents(ctx context.Context, q Querier, build func(*S
 		return nil
 	}
 
-	secret, err := s.Secret(ctx, q)
+	var now time.Time
+	err := queryLater(ctx, q, s.sql(eventTimeSQL), nil, func(rows pgx.Rows) error {
+		return scanOptional(rows, timeScanner{&now})
+	})
 	if err != nil {
 		return err
 	}
 
-	var now time.Time
-	err = query(ctx, q, s.sql(eventTimeSQL), nil, func(rows pgx.Rows) error {
-		return scanOptional(rows, timeScanner{&now})
-	})
+	secret, err := s.Secret(ctx, q)
 	if err != nil {
 		return err
 	}
@@ -99,8 +99,7 @@ func (s *Store) WriteRestoreEvents(ctx context.Context, q Querier, build func(*S
 		return nil
 	}
 
-	_, err = q.Exec(ctx, s.sql(restoreEventsSQL), ids, topics, bodies)
-	return err
+	return execLater(ctx, q, s.sql(restoreEventsSQL), ids, topics, bodies)
 }
 
 func (s *Store) writeSuppressionChanges(ctx context.Context, q Querier, entries []Suppression, removed bool) error {

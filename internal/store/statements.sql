@@ -12229,8 +12229,9 @@ select count(*) from walk;
 -- name: users.eraseRequestsSQL
 update "notifyq".notice_requests r set options = jsonb_build_object('erased', true) where r.category = $1 and r.user_ids <> '{}';
 
--- name: users.essentialNamesSQL
-select p.category from "notifyq".category_policies p where p.category = any($1::text[]) and not p.override and p.tenant = '' and p.rules ->> 'essential' = 'true';
+-- name: users.essentialOfferedSQL
+select p.category from "notifyq".category_policies p
+ where p.category = any(array(select c.name from "notifyq".user_categories c order by c.name) || $1::text) and not p.override and p.tenant = '' and p.rules ->> 'essential' = 'true';
 
 -- name: users.exclusiveLockSQL
 select "notifyq".lock_notices(array[$1::text], true)::text, statement_timestamp(),

@@ -68,8 +68,9 @@ insert into @outbox_events (id, topic, key, body, tenant, channel, category, rea
 select id, topic, key, convert_to(body, 'UTF8'), tenant, channel, category, reason, recipient_key
   from (select {unnested}) e`, suppressionEventColumns.placeholders(1)...)
 
-// AnnounceOptOuts writes the events of entries without storing them. They stand for users' preferences.
-func (s *Store) AnnounceOptOuts(ctx context.Context, q Querier, topic string, entries []Suppression) error {
+// AnnounceOptOuts writes the events of entries without storing them. They stand for users' preferences. secret is zero unless
+// the caller has read it in q.
+func (s *Store) AnnounceOptOuts(ctx context.Context, q Querier, secret Secret, topic string, entries []Suppression) error {
 	if len(entries) == 0 {
 		return nil
 	}
@@ -77,9 +78,12 @@ func (s *Store) AnnounceOptOuts(ctx context.Context, q Querier, topic string, en
 		return err
 	}
 
-	secret, err := s.Secret(ctx, q)
-	if err != nil {
-		return err
+	if secret == (Secret{}) {
+		var err error
+		secret, err = s.Secret(ctx, q)
+		if err != nil {
+			return err
+		}
 	}
 
 	return s.writeSuppressionEvents(ctx, q, topic, prepareSuppressions(&secret, entries))
@@ -129,6 +133,5 @@ func (s *Store) writeSuppressionEvents(ctx context.Context, q Querier, topic str
 		return nil
 	}
 
-	_, err := q.Exec(ctx, s.sql(suppressionEventsSQL), suppressionEventColumns.args(events)...)
-	return err
+	return execLater(ctx, q, s.sql(suppressionEventsSQL), suppressionEventColumns.args(events)...)
 }

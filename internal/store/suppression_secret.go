@@ -72,6 +72,11 @@ func (s *Store) Secret(ctx context.Context, q Querier) (Secret, error) {
 	return s.ReadSecret(ctx, q) // another transaction may have been first
 }
 
+// SecretStmt is ReadSecret as a statement.
+func (s *Store) SecretStmt(into *Secret) Stmt {
+	return Stmt{SQL: s.sql(secretSQL), Collect: into.collect}
+}
+
 // Neither a sent unsubscribe link nor an erased address's hash shows which secret made it. Two kinds of rows in worker_options
 // therefore have a secret's fingerprint. Restoring the original secret satisfies both.
 const (

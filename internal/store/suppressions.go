@@ -416,7 +416,12 @@ func (s *Store) ReadSuppressions(ctx context.Context, q Querier, addresses []str
 	if err != nil {
 		return nil, err
 	}
-	if secret == (Secret{}) {
+	return s.ReadSuppressionsWith(ctx, q, secret, addresses)
+}
+
+// ReadSuppressionsWith is ReadSuppressions for a caller that has just read the secret.
+func (s *Store) ReadSuppressionsWith(ctx context.Context, q Querier, secret Secret, addresses []string) (map[string][]Suppression, error) {
+	if len(addresses) == 0 || secret == (Secret{}) {
 		return nil, nil
 	}
 

@@ -349,16 +349,55 @@ func queryKeepingFormats(ctx context.Context, q pgx.Tx, sql string, args []any, 
 	return q.SendBatch(ctx, b).Close()
 }
 
-// queryWithForcedPlan runs one statement with forced plans in a caller's transaction, and then restores the caller's settings. The
-// session would otherwise keep a sequential scan that it chose while a table was small, until the next ANALYZE.
+// A Stmt is a statement for [Store.QueryAll].
+type Stmt struct {
+	SQL     string
+	Args    []any
+	Collect func(rows pgx.Rows) error
+}
+
+func queueAll(b *pgx.Batch, all []Stmt) {
+	for _, st := range all {
+		b.Queue(st.SQL, st.Args...).Query(st.Collect)
+	}
+}
+
+// Query runs another package's statement with forced plans. On a pool, the statement must be read-only.
+func (s *Store) Query(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
+	return s.QueryAll(ctx, q, Stmt{SQL: sql, Args: args, Collect: collect})
+}
+
+// QueryAll is Query for several statements. They run in order, and share a round trip if q can pipeline.
+func (s *Store) QueryAll(ctx context.Context, q Querier, all ...Stmt) error {
+	if pool, ok := q.(*pgxpool.Pool); ok {
+		return poolRead(ctx, pool, func(b *pgx.Batch) { queueAll(b, all) })
+	}
+	return s.queryAllInTx(ctx, q, all...)
+}
+
+// ReadBatch is Query for several read-only statements, which share a round trip.
+func (s *Store) ReadBatch(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)) error {
+	return poolRead(ctx, pool, fill)
+}
+
+// queryWithForcedPlan is queryAllInTx for one statement.
 func (s *Store) queryWithForcedPlan(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
+	return s.queryAllInTx(ctx, q, Stmt{SQL: sql, Args: args, Collect: collect})
+}
+
+// queryAllInTx runs statements with forced plans in a caller's transaction, and then restores the caller's settings. The
+// session would otherwise keep a sequential scan that it chose while a table was small, until the next ANALYZE.
+func (s *Store) queryAllInTx(ctx context.Context, q Querier, all ...Stmt) error {
 	if u, ok := q.(*Unit); ok {
-		return u.query(ctx, sql, args, collect)
+		for _, st := range all {
+			u.Defer(st.SQL, st.Args, st.Collect)
+		}
+		return u.Flush(ctx)
 	}
 
 	tx, ok := q.(pgx.Tx)
 	if !ok || tx.Conn() == nil {
-		return s.queryWithForcedPlanInSteps(ctx, q, sql, args, collect)
+		return s.queryAllInSteps(ctx, q, all)
 	}
 
 	if err := checkEncoding(tx.Conn()); err != nil {
@@ -367,28 +406,13 @@ func (s *Store) queryWithForcedPlan(ctx context.Context, q Querier, sql string, 
 
 	b := &pgx.Batch{}
 	b.Queue(forceSettingsSQL)
-	b.Queue(sql, args...).Query(collect)
+	queueAll(b, all)
 	b.Queue(restoreSettingsSQL)
 	return tx.SendBatch(ctx, b).Close()
 }
 
-// Query runs another package's statement with forced plans. On a pool, the statement must be read-only.
-func (s *Store) Query(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
-	if pool, ok := q.(*pgxpool.Pool); ok {
-		return poolRead(ctx, pool, func(b *pgx.Batch) {
-			b.Queue(sql, args...).Query(collect)
-		})
-	}
-	return s.queryWithForcedPlan(ctx, q, sql, args, collect)
-}
-
-// ReadBatch is Query for several read-only statements, which share a round trip.
-func (s *Store) ReadBatch(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)) error {
-	return poolRead(ctx, pool, fill)
-}
-
-// queryWithForcedPlanInSteps is queryWithForcedPlan for transactions that cannot pipeline.
-func (s *Store) queryWithForcedPlanInSteps(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
+// queryAllInSteps is queryAllInTx for transactions that cannot pipeline.
+func (s *Store) queryAllInSteps(ctx context.Context, q Querier, all []Stmt) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -401,7 +425,13 @@ func (s *Store) queryWithForcedPlanInSteps(ctx context.Context, q Querier, sql s
 		return err
 	}
 
-	err := query(ctx, q, sql, args, collect)
+	var err error
+	for _, st := range all {
+		err = query(ctx, q, st.SQL, st.Args, st.Collect)
+		if err != nil {
+			break
+		}
+	}
 
 	// After a server error the transaction has failed, and its rollback restores the settings.
 	if Code(err) != "" {

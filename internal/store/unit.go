@@ -246,6 +246,34 @@ func (u *Unit) Defer(sql string, args []any, collect func(rows pgx.Rows) error) 
 	u.pending = append(u.pending, deferredQuery{sql: sql, args: args, collect: collect})
 }
 
+// execLater defers a statement if q is a Unit, and otherwise runs it.
+func execLater(ctx context.Context, q Querier, sql string, args ...any) error {
+	if u, ok := q.(*Unit); ok {
+		u.Defer(sql, args, nil)
+		return nil
+	}
+
+	_, err := q.Exec(ctx, sql, args...)
+	return err
+}
+
+// queryLater is execLater for a statement with rows. They may be collected as late as the next query.
+func queryLater(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
+	if u, ok := q.(*Unit); ok {
+		u.Defer(sql, args, collect)
+		return nil
+	}
+	return query(ctx, q, sql, args, collect)
+}
+
+// Flush runs the deferred statements if q is a Unit.
+func Flush(ctx context.Context, q Querier) error {
+	if u, ok := q.(*Unit); ok {
+		return u.Flush(ctx)
+	}
+	return nil
+}
+
 // backgroundFlush is the result of statements that run while the caller prepares the next one.
 type backgroundFlush struct {
 	done     chan struct{}

@@ -226,7 +226,7 @@ func countRecorded(batch []deliveryreport.Report) notifyqtype.RecordedReports {
 // commitReports returns a copy of the batch with its results.
 func commitReports(ctx context.Context, c *action.Client, batch []deliveryreport.Report) ([]deliveryreport.Report, error) {
 	var done []deliveryreport.Report
-	err := c.InTx(ctx, func(tx store.Querier) error {
+	err := c.InUnit(ctx, func(tx *store.Unit) error {
 		done = slices.Clone(batch)
 		return deliveryreport.Record(ctx, c.Store, tx, done)
 	})

@@ -38,8 +38,8 @@ func (f Form) Action() string { return f.Get("action") }
 // and only such a form is answered with a redirect.
 func (f Form) IsOwn() bool { return f.Get("was") == "shown" }
 
-// isOneClick reports whether f comes from a mail client, so that nobody sees the response.
-func (f Form) isOneClick() bool { return f.Values != nil && f.Action() == "" }
+// IsOneClick reports whether f comes from a mail client, so that nobody sees the response.
+func (f Form) IsOneClick() bool { return f.Values != nil && f.Action() == "" }
 
 // OptOutField holds the time of the latest opt-out that a form showed for a subject. An opt-in is stale if there is a later one.
 // A checkbox alone cannot tell, because it looks the same after an undo and another opt-out.

@@ -44,7 +44,7 @@ type Senders struct {
 // a database connection.
 func (s Senders) For(ctx context.Context, tenant string, form Form) Sender {
 	var sender Sender
-	if s.Templates != nil && !form.isOneClick() {
+	if s.Templates != nil && !form.IsOneClick() {
 		sender.Brand = brand.Of(ctx, s.Templates, tenant)
 	}
 	if s.Name != nil {
