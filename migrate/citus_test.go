@@ -1,6 +1,7 @@
 package migrate_test
 
 import (
+	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -17,8 +18,14 @@ func TestSystemSchemaIsTheSameOnCitus(t *testing.T) {
 	checkCitusUpgrades(t, 0)
 }
 
+// checkPattern matches the check constraints that differ on Citus, as lines of definitions.
+var checkPattern = regexp.MustCompile(`(?m)^notifyq\.(notifications|notification_queue|outbox_events) \w+ CHECK .*(\n(CASE|END| ).*)*\n`)
+
 func checkCitusUpgrades(t *testing.T, versions ...int) {
-	want := newDefinitions(t)
+	want := checkPattern.ReplaceAllString(newDefinitions(t), "")
+	wantChecks := checkPattern.FindAllString(text(t, atVersion(t, lastWithPlainChecks), definitions), -1)
+	require.Len(t, wantChecks, 18)
+
 	for _, version := range versions {
 		pool := atVersion(t, version)
 		exec(t, pool, `do $$ begin if current_setting('citus.version', true) is null then
@@ -26,7 +33,9 @@ func checkCitusUpgrades(t *testing.T, versions ...int) {
 		result, err := migrate.QuickUp(t.Context(), pool, migrate.Options{})
 		require.NoError(t, err)
 		require.Equal(t, migrate.Result{From: version, To: schema.Version}, result)
-		require.Equal(t, want, text(t, pool, definitions), "from version %d", version)
+		got := text(t, pool, definitions)
+		require.Equal(t, want, checkPattern.ReplaceAllString(got, ""), "from version %d", version)
+		require.Equal(t, wantChecks, checkPattern.FindAllString(got, -1), "from version %d", version)
 		require.Zero(t, count(t, pool, "select count(*) from notifyq.check_invariants()"))
 		exec(t, pool, "insert into notifyq.notification_attempts values (gen_random_uuid(), 0, 1, now(), now(), 'timeout', null, 'w')")
 		require.Equal(t, 1, count(t, pool, "select count(*) from notifyq.check_invariants()"))

@@ -136,6 +136,7 @@ func TestNewFunctionsGetTheGranteesOfSchedule(t *testing.T) {
 		grant usage on schema {{.Schema}} to {{.Role}};
 		grant select, insert on {{.Schema}}.notifications, {{.Schema}}.notification_queue to {{.Role}};
 		grant execute on function {{.Schema}}.schedule, {{.Schema}}.canonical_payload, {{.Schema}}.request_fingerprint to {{.Role}};
+		grant execute on function {{.Schema}}.refuse_row, {{.Schema}}.check_notification_row, {{.Schema}}.check_queue_row to {{.Role}};
 		select {{.Schema}}.schedule('old', 'ann@example.com', 'EMAIL', '{}');
 		`+up+up+`
 		set local role {{.Role}}`))

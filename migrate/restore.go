@@ -34,12 +34,15 @@ var definitionPattern = regexp.MustCompile(`(?m)alter table "\w+"\.(\w+)` +
 	`|^create (?:or replace |unique )?(?:table|view|index) (?:concurrently )?(?:if not exists )?(?:"\w+"\.)?(\w+)` +
 	`|^comment on function .* is '([\w ]+)'`)
 
-// droppedObjects are dropped by later migrations, so their absence says nothing about the version.
+// droppedObjects are dropped by later migrations, or are not created on Citus. Their absence says nothing about the version.
 var droppedObjects = []string{
 	"outbox_events_due",
 	"constraint job_needs_newer_worker",
 	"constraint notifications_on_ambiguous",
 	"constraint request_needs_newer_relay",
+	"constraint notifications_rules",
+	"constraint notification_queue_rules",
+	"constraint outbox_events_rules",
 }
 
 // createdObjects lists the relations and functions that a migration creates, and the columns and constraints that it adds. A

@@ -14,6 +14,95 @@ begin
     return array_to_tsvector(array(select (hashtext(word) & 1048575)::text from regexp_split_to_table(reason, '[^a-z0-9]+') word where word <> ''));
 end $$;
 
+create or replace function {{.Schema}}.refuse_row(broken_rule text) returns boolean
+    language plpgsql immutable strict parallel safe
+as $$
+begin
+    raise check_violation using constraint = broken_rule,
+        message = pg_catalog.format('new row violates check constraint "%s"', broken_rule);
+end $$;
+
+create or replace function {{.Schema}}.check_notification_row(
+    idempotency_key text, recipient text, channel text, priority smallint, max_attempts smallint, scheduled_at timestamptz,
+    expires_at timestamptz, erased_at timestamptz
+) returns text
+    language plpgsql immutable parallel safe
+as $$
+begin
+    return case
+        when not (channel operator(pg_catalog.=) any ('{EMAIL,SMS,PUSH}')
+                  or channel operator(pg_catalog.~) '^[A-Za-z][A-Za-z0-9_.-]{0,63}$')
+            then 'notifications_channel'
+        when not (expires_at operator(pg_catalog.>) scheduled_at)
+            then 'notifications_expiry'
+        when not (idempotency_key operator(pg_catalog.<>) '')
+            then 'notifications_key_not_empty'
+        when not (max_attempts operator(pg_catalog.>=) 1 and max_attempts operator(pg_catalog.<=) 1000)
+            then 'notifications_max_attempts'
+        when not (priority operator(pg_catalog.>=) 1 and priority operator(pg_catalog.<=) 3)
+            then 'notifications_priority'
+        when not ((recipient operator(pg_catalog.=) '') operator(pg_catalog.=) (erased_at is not null))
+            then 'notifications_recipient'
+    end;
+end $$;
+
+create or replace function {{.Schema}}.check_queue_row(
+    status smallint, priority smallint, attempt_count smallint, max_attempts smallint, redrive_count integer, claim_token uuid,
+    locked_by text, locked_at timestamptz, leased_until timestamptz, started_at timestamptz, first_attempt_at timestamptz,
+    last_redriven_at timestamptz
+) returns text
+    language plpgsql immutable parallel safe
+as $$
+begin
+    return case
+        when not (attempt_count operator(pg_catalog.>=) 0
+                  and attempt_count operator(pg_catalog.<) (max_attempts operator(pg_catalog.+) status))
+            then 'notification_queue_attempts'
+        when not (pg_catalog.num_nonnulls(claim_token, locked_by, locked_at, leased_until)
+                  operator(pg_catalog.=) (4 operator(pg_catalog.*) status))
+            then 'notification_queue_claim'
+        when not (attempt_count operator(pg_catalog.=) 0 or first_attempt_at is not null)
+            then 'notification_queue_first_attempt'
+        when not (priority operator(pg_catalog.>=) 1 and priority operator(pg_catalog.<=) 3)
+            then 'notification_queue_priority'
+        when not ((redrive_count operator(pg_catalog.=) 0) operator(pg_catalog.=) (last_redriven_at is null)
+                  and redrive_count operator(pg_catalog.>=) 0 and redrive_count operator(pg_catalog.<=) 1000)
+            then 'notification_queue_redrive'
+        when not (started_at is null or status operator(pg_catalog.=) 1)
+            then 'notification_queue_started'
+    end;
+end $$;
+
+create or replace function {{.Schema}}.check_event_row(
+    job_id uuid, status smallint, redrive_count integer, attempt_count smallint, topic text, key text, body bytea,
+    failure_count integer, claim_token uuid, locked_by text, published_at timestamptz, parked_at timestamptz, parked_reason text
+) returns text
+    language plpgsql immutable parallel safe
+as $$
+begin
+    return case
+        when not ((claim_token is null) operator(pg_catalog.=) (locked_by is null))
+            then 'outbox_events_claim'
+        when not (published_at is null or parked_at is null)
+            then 'outbox_events_end'
+        when not (claim_token is null or published_at is null and parked_at is null)
+            then 'outbox_events_ended_unclaimed'
+        when not (failure_count operator(pg_catalog.>=) 0)
+            then 'outbox_events_failures'
+        when not (case when job_id is null
+                       then topic is not null and key is not null and body is not null
+                        and status is null and redrive_count is null and attempt_count is null
+                       else topic is null and key is null and body is null
+                        and status is not null and redrive_count is not null and attempt_count is not null
+                        and status operator(pg_catalog.>=) 2 and status operator(pg_catalog.<=) 4
+                        and redrive_count operator(pg_catalog.>=) 0 and attempt_count operator(pg_catalog.>=) 0 end)
+            then 'outbox_events_kind'
+        when not (case when parked_at is null then parked_reason is null
+                       else parked_reason is not null and parked_reason operator(pg_catalog.=) any ('{exhausted,refused,disabled}') end)
+            then 'outbox_events_parked'
+    end;
+end $$;
+
 -- Hashes of stored API keys.
 CREATE TABLE api_keys (
     hash        bytea NOT NULL,
@@ -395,22 +484,17 @@ CREATE TABLE notification_queue (
     deadline_at            timestamptz,
     guarded_claim          uuid, -- encoded: unused, but the previous release writes it
 
-    CONSTRAINT notification_queue_pkey PRIMARY KEY (id),
-    CONSTRAINT notification_queue_attempts CHECK (attempt_count >= 0 AND attempt_count < (max_attempts + status)),
-    CONSTRAINT notification_queue_claim CHECK (num_nonnulls(claim_token, locked_by, locked_at, leased_until) = (4 * status)),
-    CONSTRAINT notification_queue_first_attempt CHECK (attempt_count = 0 OR first_attempt_at IS NOT NULL),
-    CONSTRAINT notification_queue_priority CHECK (priority >= 1 AND priority <= 3),
-    CONSTRAINT notification_queue_redrive CHECK ((redrive_count = 0) = (last_redriven_at IS NULL) AND redrive_count >= 0 AND redrive_count <= 1000),
-    CONSTRAINT notification_queue_started CHECK (started_at IS NULL OR status = 1)
+    CONSTRAINT notification_queue_pkey PRIMARY KEY (id)
 ) WITH (fillfactor=80, autovacuum_vacuum_scale_factor=0.01, autovacuum_vacuum_threshold=2000, autovacuum_vacuum_cost_delay=0, autovacuum_analyze_scale_factor=0.05, vacuum_truncate=off);
 CREATE INDEX notification_queue_cancelled ON notification_queue (id) WHERE cancel_reason IS NOT NULL;
-CREATE INDEX notification_queue_due ON notification_queue (channel, priority DESC, next_attempt_at, id) WHERE status = 0;
+CREATE INDEX notification_queue_due ON notification_queue (channel, priority DESC, next_attempt_at, id) WITH (deduplicate_items=off) WHERE status = 0;
 CREATE INDEX notification_queue_expiry ON notification_queue (expires_at) WHERE status = 0 AND expires_at IS NOT NULL;
-CREATE INDEX notification_queue_flow ON notification_queue (((((channel || chr(priority::integer)) || tenant) || chr(1)) || subqueue), next_attempt_at, id) WHERE locked_at IS NULL;
+CREATE INDEX notification_queue_flow ON notification_queue (((((channel || chr(priority::integer)) || tenant) || chr(1)) || subqueue), next_attempt_at, id) WITH (deduplicate_items=off) WHERE locked_at IS NULL;
 CREATE INDEX notification_queue_policy ON notification_queue (waits_for, id) WHERE waits_for ~~ 'category %'::text;
-CREATE INDEX notification_queue_processing ON notification_queue (id) WHERE status = 1;
+CREATE INDEX notification_queue_processing ON notification_queue (id) WITH (deduplicate_items=off) WHERE status = 1;
 CREATE INDEX notification_queue_resume ON notification_queue (channel, resume_on) WHERE resume_on <> ''::text;
 CREATE INDEX notification_queue_tenant ON notification_queue (tenant, status, id) WHERE tenant <> ''::text;
+ALTER TABLE notification_queue ADD CONSTRAINT notification_queue_rules CHECK (refuse_row(check_queue_row(status, priority, attempt_count, max_attempts, redrive_count, claim_token, locked_by, locked_at, leased_until, started_at, first_attempt_at, last_redriven_at))) NOT VALID;
 
 -- The original requests, and the outcome in their latest request event.
 CREATE TABLE notifications (
@@ -459,13 +543,7 @@ CREATE TABLE notifications (
     written_at          timestamptz,
 
     CONSTRAINT notifications_pkey PRIMARY KEY (id),
-    CONSTRAINT notifications_idempotency UNIQUE (idempotency_key, tenant),
-    CONSTRAINT notifications_channel CHECK ((channel = ANY (ARRAY['EMAIL'::text, 'SMS'::text, 'PUSH'::text])) OR channel ~ '^[A-Za-z][A-Za-z0-9_.-]{0,63}$'::text),
-    CONSTRAINT notifications_expiry CHECK (expires_at > scheduled_at),
-    CONSTRAINT notifications_key_not_empty CHECK (idempotency_key <> ''::text),
-    CONSTRAINT notifications_max_attempts CHECK (max_attempts >= 1 AND max_attempts <= 1000),
-    CONSTRAINT notifications_priority CHECK (priority >= 1 AND priority <= 3),
-    CONSTRAINT notifications_recipient CHECK ((recipient = ''::text) = (erased_at IS NOT NULL))
+    CONSTRAINT notifications_idempotency UNIQUE (idempotency_key, tenant)
 ) WITH (autovacuum_vacuum_cost_limit=2000);
 CREATE INDEX notifications_address ON notifications (( CASE WHEN recipient ~~ (('%'::text || chr(64)) || '%>'::text) THEN btrim(split_part(recipient, '<'::text, '-1'::integer), ' >'::text) ELSE recipient END) COLLATE "C", id, tenant) WHERE recipient <> recipient_key;
 CREATE INDEX notifications_contents ON notifications USING gin (((payload -> 'contents'::text)::jsonb)) WITH (fastupdate=off) WHERE on_ambiguous >= 4;
@@ -473,12 +551,13 @@ CREATE INDEX notifications_digest_items ON notifications (recipient_key, COALESC
 CREATE INDEX notifications_digested ON notifications (digest_id) WHERE digest_id IS NOT NULL;
 CREATE INDEX notifications_group ON notifications (group_name, tenant, id) WHERE group_name IS NOT NULL;
 CREATE INDEX notifications_named_recipient ON notifications (lower(split_part(recipient_key, '<'::text, '-1'::integer)), recipient_key) WHERE recipient_key ~~ '%>'::text;
-CREATE INDEX notifications_recipient_key ON notifications (recipient_key, id) WHERE recipient_key <> ''::text;
+CREATE INDEX notifications_recipient_key ON notifications (recipient_key, id) WITH (deduplicate_items=off) WHERE recipient_key <> ''::text;
 CREATE INDEX notifications_tenant ON notifications (tenant, id) WHERE tenant <> ''::text;
 CREATE INDEX notifications_tenant_group ON notifications (tenant, group_name) WHERE octet_length(group_name) > 0;
 CREATE INDEX notifications_tenant_recipient ON notifications (tenant, recipient_key, id) WHERE tenant <> ''::text AND recipient_key <> ''::text;
 CREATE INDEX notifications_user ON notifications (user_id, tenant, id) WHERE user_id IS NOT NULL;
 CREATE INDEX notifications_user_items ON notifications (COALESCE(user_id, ''::text), tenant, channel, COALESCE(digest_key, ''::text)) WHERE digest_window_us IS NOT NULL AND num_nulls(digest_id) = 1 AND user_id IS NOT NULL;
+ALTER TABLE notifications ADD CONSTRAINT notifications_rules CHECK (refuse_row(check_notification_row(idempotency_key, recipient, channel, priority, max_attempts, scheduled_at, expires_at, erased_at))) NOT VALID;
 
 -- The audit log.
 CREATE TABLE operations (
@@ -563,13 +642,7 @@ CREATE TABLE outbox_events (
     seq             bigint,
     throttle_count  smallint,
 
-    CONSTRAINT outbox_events_pkey PRIMARY KEY (id),
-    CONSTRAINT outbox_events_claim CHECK ((claim_token IS NULL) = (locked_by IS NULL)),
-    CONSTRAINT outbox_events_end CHECK (published_at IS NULL OR parked_at IS NULL),
-    CONSTRAINT outbox_events_ended_unclaimed CHECK (claim_token IS NULL OR published_at IS NULL AND parked_at IS NULL),
-    CONSTRAINT outbox_events_failures CHECK (failure_count >= 0),
-    CONSTRAINT outbox_events_kind CHECK ( CASE WHEN job_id IS NULL THEN topic IS NOT NULL AND key IS NOT NULL AND body IS NOT NULL AND status IS NULL AND redrive_count IS NULL AND attempt_count IS NULL ELSE topic IS NULL AND key IS NULL AND body IS NULL AND status IS NOT NULL AND redrive_count IS NOT NULL AND attempt_count IS NOT NULL AND status >= 2 AND status <= 4 AND redrive_count >= 0 AND attempt_count >= 0 END),
-    CONSTRAINT outbox_events_parked CHECK ( CASE WHEN parked_at IS NULL THEN parked_reason IS NULL ELSE parked_reason IS NOT NULL AND (parked_reason = ANY (ARRAY['exhausted'::text, 'refused'::text, 'disabled'::text])) END)
+    CONSTRAINT outbox_events_pkey PRIMARY KEY (id)
 ) WITH (fillfactor=90, autovacuum_vacuum_scale_factor=0.02, autovacuum_vacuum_threshold=2000, autovacuum_vacuum_cost_delay=0);
 CREATE INDEX outbox_events_address ON outbox_events (address_hash) WHERE address_hash IS NOT NULL;
 CREATE INDEX outbox_events_blocking ON outbox_events (id) WHERE order_key IS NOT NULL AND published_at IS NULL AND (parked_at IS NOT NULL OR failure_count > 0);
@@ -580,12 +653,13 @@ CREATE INDEX outbox_events_held ON outbox_events (endpoint) WHERE parked_reason 
 CREATE INDEX outbox_events_order ON outbox_events (order_key, seq, id) WHERE order_key IS NOT NULL AND published_at IS NULL;
 CREATE INDEX outbox_events_parked ON outbox_events (id) WHERE parked_at IS NOT NULL;
 CREATE INDEX outbox_events_parked_endpoint ON outbox_events (endpoint, id) WHERE parked_at IS NOT NULL AND endpoint IS NOT NULL;
-CREATE INDEX outbox_events_pending ON outbox_events (next_attempt_at, id, status) WHERE published_at IS NULL AND parked_at IS NULL;
+CREATE INDEX outbox_events_pending ON outbox_events (next_attempt_at, id, status) WITH (deduplicate_items=off) WHERE published_at IS NULL AND parked_at IS NULL;
 CREATE INDEX outbox_events_published ON outbox_events (published_at) WHERE published_at IS NOT NULL AND topic IS NOT NULL;
 CREATE INDEX outbox_events_recipient ON outbox_events (recipient_key) WHERE recipient_key IS NOT NULL;
-CREATE INDEX outbox_events_topic ON outbox_events (( CASE WHEN channel IS NOT NULL OR tenant IS NULL AND key = id::text AND (topic = ANY (ARRAY['suppression.changed'::text, 'preference.changed'::text, 'timing.changed'::text, 'notice.withdrawn'::text, 'contact.changed'::text, 'recipient.erased'::text, 'tenant.purged'::text])) THEN chr(1) || topic ELSE topic END) COLLATE "C", next_attempt_at, id) WHERE topic IS NOT NULL AND num_nonnulls(published_at, parked_at) = 0 AND isfinite(next_attempt_at);
+CREATE INDEX outbox_events_topic ON outbox_events (( CASE WHEN channel IS NOT NULL OR tenant IS NULL AND key = id::text AND (topic = ANY (ARRAY['suppression.changed'::text, 'preference.changed'::text, 'timing.changed'::text, 'notice.withdrawn'::text, 'contact.changed'::text, 'recipient.erased'::text, 'tenant.purged'::text])) THEN chr(1) || topic ELSE topic END) COLLATE "C", next_attempt_at, id) WITH (deduplicate_items=off) WHERE topic IS NOT NULL AND num_nonnulls(published_at, parked_at) = 0 AND isfinite(next_attempt_at);
 CREATE INDEX outbox_events_touched ON outbox_events (created_at) WITH (deduplicate_items=off) WHERE published_at IS NULL AND parked_at IS NULL AND next_attempt_at > created_at;
 CREATE INDEX outbox_events_user ON outbox_events (user_id) WHERE user_id IS NOT NULL;
+ALTER TABLE outbox_events ADD CONSTRAINT outbox_events_rules CHECK (refuse_row(check_event_row(job_id, status, redrive_count, attempt_count, topic, key, body, failure_count, claim_token, locked_by, published_at, parked_at, parked_reason))) NOT VALID;
 
 -- Keys of ordered events that may have a new first event.
 CREATE TABLE outbox_signals (
@@ -3615,6 +3689,7 @@ CREATE VIEW notification_jobs AS
      LEFT JOIN notification_outcomes o ON o.id = n.id;
 COMMENT ON FUNCTION backlog_room(text,integer,timestamp with time zone) IS 'constraint request_needs_newer_relay';
 COMMENT ON FUNCTION change_tenant_key(text,text,text,bytea,text[],bigint,text,text) IS 'changed in notifyq schema 80';
+COMMENT ON FUNCTION check_event_row(uuid,smallint,integer,smallint,text,text,bytea,integer,uuid,text,timestamp with time zone,timestamp with time zone,text) IS 'marked in notifyq schema 85';
 COMMENT ON FUNCTION check_limits(text,integer) IS 'constraint job_needs_newer_worker';
 COMMENT ON FUNCTION parse_recipient(text,text) IS 'changed in notifyq schema 73';
 COMMENT ON FUNCTION publish(text,text,text,jsonb,boolean,text,uuid,bytea) IS 'changed in notifyq schema 62';
@@ -3624,5 +3699,9 @@ COMMENT ON FUNCTION store_content(text,text) IS 'changed in notifyq schema 69';
 COMMENT ON FUNCTION wake() IS 'marked in notifyq schema 79';
 REVOKE EXECUTE ON FUNCTION change_tenant_key(text,text,text,bytea,text[],bigint,text,text) FROM PUBLIC;
 REVOKE EXECUTE ON FUNCTION record_erasure(text[],text,text,text,integer) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION check_event_row(uuid,smallint,integer,smallint,text,text,bytea,integer,uuid,text,timestamp with time zone,timestamp with time zone,text) TO pg_write_all_data;
+GRANT EXECUTE ON FUNCTION check_notification_row(text,text,text,smallint,smallint,timestamp with time zone,timestamp with time zone,timestamp with time zone) TO pg_write_all_data;
+GRANT EXECUTE ON FUNCTION check_queue_row(smallint,smallint,smallint,smallint,integer,uuid,text,timestamp with time zone,timestamp with time zone,timestamp with time zone,timestamp with time zone,timestamp with time zone) TO pg_write_all_data;
 GRANT EXECUTE ON FUNCTION record_erasure(text[],text,text,text,integer) TO pg_write_all_data;
-INSERT INTO schema_version (version) VALUES (84);
+GRANT EXECUTE ON FUNCTION refuse_row(text) TO pg_write_all_data;
+INSERT INTO schema_version (version) VALUES (85);

@@ -143,8 +143,7 @@ with clock as materialized (
 ), fresh as (
     insert into @notifications as n (id, scheduled_at, created_at, legacy, {columns})
     select {id}, i.due_at, {created_at}, null::boolean, {values}
-      from clock c
-     cross join (
+      from (
          select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
                         {unnested}) i
@@ -167,15 +166,16 @@ with clock as materialized (
            case handed_off when 1 then created_at end,
            case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
            {subqueue}
-      from (select f.*, {handed_off}::int::smallint as handed_off from fresh f offset 0) n
+      from (select f.*, {handed_off}::int::smallint as handed_off from fresh f{once}) n
 )
 select statement_timestamp(), array_agg(id), array_agg(id) filter (where {handed_off}), (select rules from in_use), {committing},
        ` + transactionSQL + `
   from fresh f`
 
+// idPrefixSQL is the first half of an ID: the time in 4,096ths of a millisecond, with the version before the last three digits.
 const idPrefixSQL = `(
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p`
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p`
 
 // digestWindowSQL mirrors Options.windowLeft.
 const digestWindowSQL = ` + coalesce(digest_window_us - least(coalesce(transit_us, 0), greatest(digest_window_us - 10000000, 0)), 0)
@@ -203,18 +203,26 @@ func registerInsert(jobCols columns[NewJob], handedOff, committing string, parts
 	}
 
 	rules := `null::integer`
+	once := ""
 	if handedOff == dueNow {
 		rules = rulesSQL
+		once = " offset 0" // otherwise, each use of handed_off would compute it
 	}
 
 	others := jobCols[len(uniformJobColumns):]
-	values := uniformJobValues + ", " + others.list(func(i int) string { return others[i].name })
+	values := uniformJobValues + ", " + others.list(func(i int) string {
+		if others[i].name == "recipient_key" {
+			return "coalesce(recipient_key, recipient)"
+		}
+		return others[i].name
+	})
 
 	common := []string{
-		"{id}", "(c.prefix || i.tail)::uuid",
+		"{id}", "((select prefix from clock) || i.tail)::uuid",
 		"{created_at}", "statement_timestamp()",
 		"{values}", values,
 		"{rules}", rules,
+		"{once}", once,
 		"{options}", options,
 		"{window}", window,
 		"{subqueue}", subqueue,
@@ -316,7 +324,10 @@ var newJobColumns = slices.Concat(uniformJobColumns, columns[NewJob]{
 		scalar: func(j *NewJob) any { return j.Fingerprint },
 	}},
 	{"recipient", "text", perItem(func(j *NewJob) pgtype.Text { return text(j.Recipient) })},
-	{"recipient_key", "text", perItem(func(j *NewJob) pgtype.Text { return text(j.RecipientKey) })},
+	{"recipient_key", "text", parameter[NewJob]{
+		array:  sparse(distinctRecipientKey).array,
+		scalar: func(j *NewJob) any { return text(j.RecipientKey) },
+	}},
 	{"payload", "json", parameter[NewJob]{
 		array:  payloads,
 		scalar: func(j *NewJob) any { return string(j.storedPayload()) },
@@ -329,6 +340,14 @@ var newJobColumns = slices.Concat(uniformJobColumns, columns[NewJob]{
 var jobWithOptionsColumns = slices.Concat(newJobColumns, optionColumns(), columns[NewJob]{
 	{"written_at", "timestamptz", sparse(storedWrittenAt)},
 })
+
+// distinctRecipientKey is NULL if the key equals the recipient, as it usually does. A batch then sends the address only once.
+func distinctRecipientKey(j *NewJob) pgtype.Text {
+	if j.RecipientKey == j.Recipient {
+		return pgtype.Text{}
+	}
+	return text(j.RecipientKey)
+}
 
 // storedWrittenAt returns the time only where it is read. It orders a digest's items, and the notices of a group.
 func storedWrittenAt(j *NewJob) pgtype.Timestamptz {

@@ -93,12 +93,11 @@ func eventBodies(events []numberedEvent) any {
 const publishTemplate = `
 with inserted as (
     insert into @outbox_events (id, topic, key, body, tenant{more_columns})
-    select coalesce(e.given_id, ((select prefix from ` + idPrefixSQL + `) || e.tail)::uuid),
-           e.topic, e.key, e.body, e.tenant{more_values}
-      from (select {rows}) e
+    select coalesce(e.given_id, (p.prefix || e.tail)::uuid), e.topic, e.key, e.body, e.tenant{more_values}
+      from {prefix}, (select {rows}) e
     returning id
 )
-select id, (select ` + transactionSQL + `) from inserted`
+select id, {transaction} from inserted`
 
 // A single event is not sent in arrays, because the server would plan that statement on every call. A statement names the headers
 // and the channel only if it must, so a role needs no privilege on those columns.
@@ -114,7 +113,17 @@ var (
 )
 
 func registerPublish(eventCols columns[numberedEvent], rows, moreColumns, moreValues string) statement {
+	// A batch computes these once, in subqueries. For a single event, starting those costs more than it saves.
+	prefix := idPrefixSQL
+	transaction := transactionSQL
+	if rows == "{unnested}" {
+		prefix = "(select (select prefix from " + idPrefixSQL + ")) p (prefix)"
+		transaction = "(select " + transactionSQL + ")"
+	}
+
 	parts := []string{
+		"{prefix}", prefix,
+		"{transaction}", transaction,
 		"{rows}", rows,
 		"{more_columns}", moreColumns,
 		"{more_values}", moreValues,

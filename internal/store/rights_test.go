@@ -24,6 +24,14 @@ func TestGrantsAreExactlyWhatStatementsNeed(t *testing.T) {
 	db := dbtest.New(t)
 	statements := textsOf(newStore(db.Schema, Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}}))
 	require.Greater(t, len(statements), 50)
+
+	// EXPLAIN does not check constraints, so queries with their expressions stand in for them.
+	rows, _ := db.Pool.Query(t.Context(), `select format('select %s from %s', pg_get_expr(conbin, conrelid), conrelid::regclass)
+		from pg_constraint where connamespace = $1::text::regnamespace and contype = 'c' and conname ~ '_rules$'`, db.Schema)
+	for _, sql := range must(pgx.CollectRows(rows, pgx.RowTo[string])) {
+		statements[fmt.Sprint("constraint", len(statements))] = sql
+	}
+
 	role := "r_" + db.Schema
 	grants, err := migrate.Grants(db.Schema, role)
 	require.NoError(t, err)

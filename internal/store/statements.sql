@@ -4869,22 +4869,20 @@ select s.part, found.recipient
 -- name: store.forwardManySQL
 with inserted as (
     insert into "notifyq".outbox_events (id, topic, key, body, tenant, headers, channel)
-    select coalesce(e.given_id, ((select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p) || e.tail)::uuid),
-           e.topic, e.key, e.body, e.tenant, e.headers::jsonb, e.channel
-      from (select unnest($1::uuid[]) as given_id, unnest($2::text[]) as tail, unnest($3::text[]) as topic, unnest($4::text[]) as key, unnest($5::text[]) as tenant, unnest($6::bytea[]) as body, unnest($7::text[]) as headers, unnest($8::text[]) as channel) e
+    select coalesce(e.given_id, (p.prefix || e.tail)::uuid), e.topic, e.key, e.body, e.tenant, e.headers::jsonb, e.channel
+      from (select (select prefix from (
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p)) p (prefix), (select unnest($1::uuid[]) as given_id, unnest($2::text[]) as tail, unnest($3::text[]) as topic, unnest($4::text[]) as key, unnest($5::text[]) as tenant, unnest($6::bytea[]) as body, unnest($7::text[]) as headers, unnest($8::text[]) as channel) e
     returning id
 )
 select id, (select pg_current_xact_id()::text::bigint) from inserted;
 
 -- name: store.forwardManySQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), inserted_rows (id, topic, key, body, tenant, headers, channel, created_at, next_attempt_at) as materialized (
-    select *, (select now from shared_clock), (select now from shared_clock) from (select coalesce(e.given_id, ((select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p) || e.tail)::uuid),
-           e.topic, e.key, e.body, e.tenant, e.headers::jsonb, e.channel
-      from (select unnest($1::uuid[]) as given_id, unnest($2::text[]) as tail, unnest($3::text[]) as topic, unnest($4::text[]) as key, unnest($5::text[]) as tenant, unnest($6::bytea[]) as body, unnest($7::text[]) as headers, unnest($8::text[]) as channel) e
+    select *, (select now from shared_clock), (select now from shared_clock) from (select coalesce(e.given_id, (p.prefix || e.tail)::uuid), e.topic, e.key, e.body, e.tenant, e.headers::jsonb, e.channel
+      from (select (select prefix from (
+    select overlay(lpad(to_hex(trunc(extract(epoch from (select now from shared_clock)) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p)) p (prefix), (select unnest($1::uuid[]) as given_id, unnest($2::text[]) as tail, unnest($3::text[]) as topic, unnest($4::text[]) as key, unnest($5::text[]) as tenant, unnest($6::bytea[]) as body, unnest($7::text[]) as headers, unnest($8::text[]) as channel) e
     ) r (id, topic, key, body, tenant, headers, channel)
 ), inserted as (
     insert into "notifyq".outbox_events (id, topic, key, body, tenant, headers, channel, created_at, next_attempt_at)
@@ -4896,37 +4894,35 @@ select id, (select pg_current_xact_id()::text::bigint) from inserted;
 -- name: store.forwardSQL
 with inserted as (
     insert into "notifyq".outbox_events (id, topic, key, body, tenant, headers, channel)
-    select coalesce(e.given_id, ((select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p) || e.tail)::uuid),
-           e.topic, e.key, e.body, e.tenant, e.headers::jsonb, e.channel
-      from (select $1::uuid as given_id, $2::text as tail, $3::text as topic, $4::text as key, $5::text as tenant, $6::bytea as body, $7::text as headers, $8::text as channel) e
+    select coalesce(e.given_id, (p.prefix || e.tail)::uuid), e.topic, e.key, e.body, e.tenant, e.headers::jsonb, e.channel
+      from (
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p, (select $1::uuid as given_id, $2::text as tail, $3::text as topic, $4::text as key, $5::text as tenant, $6::bytea as body, $7::text as headers, $8::text as channel) e
     returning id
 )
-select id, (select pg_current_xact_id()::text::bigint) from inserted;
+select id, pg_current_xact_id()::text::bigint from inserted;
 
 -- name: store.forwardSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), inserted_rows (id, topic, key, body, tenant, headers, channel, created_at, next_attempt_at) as materialized (
-    select *, (select now from shared_clock), (select now from shared_clock) from (select coalesce(e.given_id, ((select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p) || e.tail)::uuid),
-           e.topic, e.key, e.body, e.tenant, e.headers::jsonb, e.channel
-      from (select $1::uuid as given_id, $2::text as tail, $3::text as topic, $4::text as key, $5::text as tenant, $6::bytea as body, $7::text as headers, $8::text as channel) e
+    select *, (select now from shared_clock), (select now from shared_clock) from (select coalesce(e.given_id, (p.prefix || e.tail)::uuid), e.topic, e.key, e.body, e.tenant, e.headers::jsonb, e.channel
+      from (
+    select overlay(lpad(to_hex(trunc(extract(epoch from (select now from shared_clock)) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p, (select $1::uuid as given_id, $2::text as tail, $3::text as topic, $4::text as key, $5::text as tenant, $6::bytea as body, $7::text as headers, $8::text as channel) e
     ) r (id, topic, key, body, tenant, headers, channel)
 ), inserted as (
     insert into "notifyq".outbox_events (id, topic, key, body, tenant, headers, channel, created_at, next_attempt_at)
     select * from inserted_rows where not exists (select from "notifyq".schema_version limit 0)
     returning id
 )
-select id, (select pg_current_xact_id()::text::bigint) from inserted;
+select id, pg_current_xact_id()::text::bigint from inserted;
 
 -- name: store.forwardWithOrderedSQL
 with clock as materialized (
     select prefix, (extract(epoch from clock_timestamp()) * 1000000)::bigint << 10 as base,
            current_setting('transaction_isolation') = 'serializable' as is_serializable
       from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p
 ), starts as materialized (
     select array(select coalesce((select e.seq + 1 from "notifyq".outbox_events e
                                    where not c.is_serializable and e.order_key = k.order_key and e.seq >= c.base and e.published_at is null
@@ -4954,8 +4950,8 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
     select prefix, (extract(epoch from clock_timestamp()) * 1000000)::bigint << 10 as base,
            current_setting('transaction_isolation') = 'serializable' as is_serializable
       from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
+    select overlay(lpad(to_hex(trunc(extract(epoch from (select now from shared_clock)) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p
 ), starts as materialized (
     select array(select coalesce((select e.seq + 1 from "notifyq".outbox_events e
                                    where not c.is_serializable and e.order_key = k.order_key and e.seq >= c.base and e.published_at is null
@@ -5375,14 +5371,13 @@ select case when current_setting('citus.version', true) is not null then 0
 -- name: store.insertCommittedSQL
 with clock as materialized (
     select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p
 ), fresh as (
     insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context)
-    select (c.prefix || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context
-      from clock c
-     cross join (
+    select ((select prefix from clock) || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, coalesce(recipient_key, recipient), payload, expires_at, trace_context
+      from (
          select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
                         unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context) i
@@ -5408,7 +5403,7 @@ with clock as materialized (
            case handed_off when 1 then created_at end,
            case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
            ''
-      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
+      from (select f.*, false::int::smallint as handed_off from fresh f) n
 )
 select statement_timestamp(), array_agg(id), array_agg(id) filter (where false), (select rules from in_use), num_nonnulls(set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
                           else current_setting('synchronous_commit') end, true)),
@@ -5418,13 +5413,12 @@ select statement_timestamp(), array_agg(id), array_agg(id) filter (where false),
 -- name: store.insertCommittedSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), clock as materialized (
     select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
+    select overlay(lpad(to_hex(trunc(extract(epoch from (select now from shared_clock)) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p
 ), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context) as materialized (
-    select * from (select (c.prefix || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context
-      from clock c
-     cross join (
+    select * from (select ((select prefix from clock) || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, coalesce(recipient_key, recipient), payload, expires_at, trace_context
+      from (
          select i.*, coalesce(i.send_at, (select now from shared_clock) + i.delay_us * interval '1 microsecond', (select now from shared_clock)) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
                         unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context) i
@@ -5451,7 +5445,7 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
            case handed_off when 1 then created_at end,
            case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
            ''
-      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
+      from (select f.*, false::int::smallint as handed_off from fresh f) n
 ) r (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
                                      updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
                                      first_attempt_at, subqueue)
@@ -5474,14 +5468,13 @@ returning 1;
 -- name: store.insertHandedOffSQL
 with clock as materialized (
     select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p
 ), fresh as (
     insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context)
-    select (c.prefix || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context
-      from clock c
-     cross join (
+    select ((select prefix from clock) || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, coalesce(recipient_key, recipient), payload, expires_at, trace_context
+      from (
          select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
                         unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context) i
@@ -5525,13 +5518,12 @@ select statement_timestamp(), array_agg(id), array_agg(id) filter (where (f.chan
 -- name: store.insertHandedOffSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), clock as materialized (
     select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
+    select overlay(lpad(to_hex(trunc(extract(epoch from (select now from shared_clock)) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p
 ), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context) as materialized (
-    select * from (select (c.prefix || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context
-      from clock c
-     cross join (
+    select * from (select ((select prefix from clock) || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, coalesce(recipient_key, recipient), payload, expires_at, trace_context
+      from (
          select i.*, coalesce(i.send_at, (select now from shared_clock) + i.delay_us * interval '1 microsecond', (select now from shared_clock)) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
                         unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context) i
@@ -5584,8 +5576,8 @@ with i as not materialized (
     select (p.prefix || $1::text)::uuid as id, coalesce($2::timestamptz, statement_timestamp() + $3::bigint * interval '1 microsecond') as due_at,
            j.*, $5::text as subqueue
       from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context) j
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context) j
 ), fresh as (
     insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context)
     select id, due_at, statement_timestamp(), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context from i
@@ -5604,8 +5596,8 @@ with shared_clock as materialized (select statement_timestamp() as now), i as no
     select (p.prefix || $1::text)::uuid as id, coalesce($2::timestamptz, statement_timestamp() + $3::bigint * interval '1 microsecond') as due_at,
            j.*, $5::text as subqueue
       from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context) j
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context) j
 ), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context) as materialized (
     select * from (select id, due_at, (select now from shared_clock), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context from i
      where case when not $4::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
@@ -5627,8 +5619,8 @@ with i as materialized (
     select (p.prefix || $1::text)::uuid as id, coalesce($2::timestamptz, statement_timestamp() + $3::bigint * interval '1 microsecond') as due_at,
            j.*, coalesce($5::text, "notifyq".group_subqueue(j.tenant, j.group_name)) as subqueue
       from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us, $28::timestamptz as written_at) j
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us, $28::timestamptz as written_at) j
 ), fresh as (
     insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
     select id, due_at, statement_timestamp(), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at from i
@@ -5648,8 +5640,8 @@ with shared_clock as materialized (select statement_timestamp() as now), i as ma
     select (p.prefix || $1::text)::uuid as id, coalesce($2::timestamptz, (select now from shared_clock) + $3::bigint * interval '1 microsecond') as due_at,
            j.*, coalesce($5::text, "notifyq".group_subqueue(j.tenant, j.group_name)) as subqueue
       from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us, $28::timestamptz as written_at) j
+    select overlay(lpad(to_hex(trunc(extract(epoch from (select now from shared_clock)) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us, $28::timestamptz as written_at) j
 ), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at) as materialized (
     select * from (select id, due_at, (select now from shared_clock), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at from i
      where case when not $4::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
@@ -5672,8 +5664,8 @@ with i as not materialized (
     select (p.prefix || $1::text)::uuid as id, coalesce($2::timestamptz, statement_timestamp() + $3::bigint * interval '1 microsecond') as due_at,
            j.*, $5::text as subqueue
       from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context) j
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context) j
 ), fresh as (
     insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context)
     select id, due_at, statement_timestamp(), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context from i
@@ -5700,8 +5692,8 @@ with shared_clock as materialized (select statement_timestamp() as now), i as no
     select (p.prefix || $1::text)::uuid as id, coalesce($2::timestamptz, statement_timestamp() + $3::bigint * interval '1 microsecond') as due_at,
            j.*, $5::text as subqueue
       from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context) j
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context) j
 ), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context) as materialized (
     select * from (select id, due_at, (select now from shared_clock), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context from i
      where case when not $4::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
@@ -5731,8 +5723,8 @@ with i as materialized (
     select (p.prefix || $1::text)::uuid as id, coalesce($2::timestamptz, statement_timestamp() + $3::bigint * interval '1 microsecond') as due_at,
            j.*, coalesce($5::text, "notifyq".group_subqueue(j.tenant, j.group_name)) as subqueue
       from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us, $28::timestamptz as written_at) j
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us, $28::timestamptz as written_at) j
 ), fresh as (
     insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
     select id, due_at, statement_timestamp(), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at from i
@@ -5760,8 +5752,8 @@ with shared_clock as materialized (select statement_timestamp() as now), i as ma
     select (p.prefix || $1::text)::uuid as id, coalesce($2::timestamptz, (select now from shared_clock) + $3::bigint * interval '1 microsecond') as due_at,
            j.*, coalesce($5::text, "notifyq".group_subqueue(j.tenant, j.group_name)) as subqueue
       from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us, $28::timestamptz as written_at) j
+    select overlay(lpad(to_hex(trunc(extract(epoch from (select now from shared_clock)) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p, (select $6::text as tenant, $7::text as channel, $8::smallint as priority, $9::smallint as max_attempts, $10::smallint as on_ambiguous, $11::text as idempotency_key, $12::bytea as request_fingerprint, $13::text as recipient, $14::text as recipient_key, $15::json as payload, $16::timestamptz as expires_at, $17::text as trace_context, $18::text as group_name, $19::text as category, $20::text as time_zone, $21::boolean as sensitive, $22::text as digest_key, $23::bigint as digest_window_us, $24::integer as digest_size, $25::text as user_id, $26::boolean as templated, $27::bigint as transit_us, $28::timestamptz as written_at) j
 ), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at) as materialized (
     select * from (select id, due_at, (select now from shared_clock), null::boolean, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at from i
      where case when not $4::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
@@ -5793,14 +5785,13 @@ insert into "notifyq".delivery_reports (job_id, key, occurred_at, received_at, r
 -- name: store.insertSQL
 with clock as materialized (
     select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p
 ), fresh as (
     insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context)
-    select (c.prefix || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context
-      from clock c
-     cross join (
+    select ((select prefix from clock) || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, coalesce(recipient_key, recipient), payload, expires_at, trace_context
+      from (
          select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
                         unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context) i
@@ -5826,7 +5817,7 @@ with clock as materialized (
            case handed_off when 1 then created_at end,
            case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
            ''
-      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
+      from (select f.*, false::int::smallint as handed_off from fresh f) n
 )
 select statement_timestamp(), array_agg(id), array_agg(id) filter (where false), (select rules from in_use), null,
        pg_current_xact_id()::text::bigint
@@ -5835,13 +5826,12 @@ select statement_timestamp(), array_agg(id), array_agg(id) filter (where false),
 -- name: store.insertSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), clock as materialized (
     select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
+    select overlay(lpad(to_hex(trunc(extract(epoch from (select now from shared_clock)) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p
 ), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context) as materialized (
-    select * from (select (c.prefix || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context
-      from clock c
-     cross join (
+    select * from (select ((select prefix from clock) || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, coalesce(recipient_key, recipient), payload, expires_at, trace_context
+      from (
          select i.*, coalesce(i.send_at, (select now from shared_clock) + i.delay_us * interval '1 microsecond', (select now from shared_clock)) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
                         unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context) i
@@ -5868,7 +5858,7 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
            case handed_off when 1 then created_at end,
            case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
            ''
-      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
+      from (select f.*, false::int::smallint as handed_off from fresh f) n
 ) r (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
                                      updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
                                      first_attempt_at, subqueue)
@@ -5888,16 +5878,15 @@ returning created_at;
 -- name: store.insertWithIDsSQL
 with clock as materialized (
     select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p
 ), fresh as (
     insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
     select i.tail::uuid, i.due_at, 
            least(i.due_at, to_timestamp((('x' || left(replace(i.tail, '-', ''), 12))::bit(48)::bigint * 1000
                                          + (('x' || substr(i.tail, 16, 3))::bit(12)::integer * 1000 + 4095) / 4096) / 1e6)), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
-      from clock c
-     cross join (
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, coalesce(recipient_key, recipient), payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
+      from (
          select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
                         unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us, unnest($31::timestamptz[]) as written_at) i
@@ -5930,7 +5919,7 @@ with clock as materialized (
                                                  where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
                                                    and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
                                                  order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
-      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
+      from (select f.*, false::int::smallint as handed_off from fresh f) n
 )
 select statement_timestamp(), array_agg(id), array_agg(id) filter (where false), (select rules from in_use), null,
        pg_current_xact_id()::text::bigint
@@ -5939,15 +5928,14 @@ select statement_timestamp(), array_agg(id), array_agg(id) filter (where false),
 -- name: store.insertWithIDsSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), clock as materialized (
     select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
+    select overlay(lpad(to_hex(trunc(extract(epoch from (select now from shared_clock)) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p
 ), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at) as materialized (
     select * from (select i.tail::uuid, i.due_at, 
            least(i.due_at, to_timestamp((('x' || left(replace(i.tail, '-', ''), 12))::bit(48)::bigint * 1000
                                          + (('x' || substr(i.tail, 16, 3))::bit(12)::integer * 1000 + 4095) / 4096) / 1e6)), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
-      from clock c
-     cross join (
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, coalesce(recipient_key, recipient), payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
+      from (
          select i.*, coalesce(i.send_at, (select now from shared_clock) + i.delay_us * interval '1 microsecond', (select now from shared_clock)) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
                         unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us, unnest($31::timestamptz[]) as written_at) i
@@ -5981,7 +5969,7 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
                                                  where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
                                                    and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
                                                  order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
-      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
+      from (select f.*, false::int::smallint as handed_off from fresh f) n
 ) r (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
                                      updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
                                      first_attempt_at, subqueue)
@@ -5996,14 +5984,13 @@ select statement_timestamp(), array_agg(id), array_agg(id) filter (where false),
 -- name: store.insertWithOptionsCommittedSQL
 with clock as materialized (
     select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p
 ), fresh as (
     insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
-    select (c.prefix || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
-      from clock c
-     cross join (
+    select ((select prefix from clock) || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, coalesce(recipient_key, recipient), payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
+      from (
          select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
                         unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us, unnest($31::timestamptz[]) as written_at) i
@@ -6036,7 +6023,7 @@ with clock as materialized (
                                                  where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
                                                    and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
                                                  order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
-      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
+      from (select f.*, false::int::smallint as handed_off from fresh f) n
 )
 select statement_timestamp(), array_agg(id), array_agg(id) filter (where false), (select rules from in_use), num_nonnulls(set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
                           else current_setting('synchronous_commit') end, true)),
@@ -6046,13 +6033,12 @@ select statement_timestamp(), array_agg(id), array_agg(id) filter (where false),
 -- name: store.insertWithOptionsCommittedSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), clock as materialized (
     select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
+    select overlay(lpad(to_hex(trunc(extract(epoch from (select now from shared_clock)) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p
 ), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at) as materialized (
-    select * from (select (c.prefix || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
-      from clock c
-     cross join (
+    select * from (select ((select prefix from clock) || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, coalesce(recipient_key, recipient), payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
+      from (
          select i.*, coalesce(i.send_at, (select now from shared_clock) + i.delay_us * interval '1 microsecond', (select now from shared_clock)) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
                         unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us, unnest($31::timestamptz[]) as written_at) i
@@ -6086,7 +6072,7 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
                                                  where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
                                                    and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
                                                  order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
-      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
+      from (select f.*, false::int::smallint as handed_off from fresh f) n
 ) r (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
                                      updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
                                      first_attempt_at, subqueue)
@@ -6102,14 +6088,13 @@ select statement_timestamp(), array_agg(id), array_agg(id) filter (where false),
 -- name: store.insertWithOptionsSQL
 with clock as materialized (
     select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p
 ), fresh as (
     insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at)
-    select (c.prefix || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
-      from clock c
-     cross join (
+    select ((select prefix from clock) || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, coalesce(recipient_key, recipient), payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
+      from (
          select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
                         unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us, unnest($31::timestamptz[]) as written_at) i
@@ -6142,7 +6127,7 @@ with clock as materialized (
                                                  where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
                                                    and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
                                                  order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
-      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
+      from (select f.*, false::int::smallint as handed_off from fresh f) n
 )
 select statement_timestamp(), array_agg(id), array_agg(id) filter (where false), (select rules from in_use), null,
        pg_current_xact_id()::text::bigint
@@ -6151,13 +6136,12 @@ select statement_timestamp(), array_agg(id), array_agg(id) filter (where false),
 -- name: store.insertWithOptionsSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), clock as materialized (
     select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
+    select overlay(lpad(to_hex(trunc(extract(epoch from (select now from shared_clock)) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p
 ), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at) as materialized (
-    select * from (select (c.prefix || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
-      from clock c
-     cross join (
+    select * from (select ((select prefix from clock) || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, coalesce(recipient_key, recipient), payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated, transit_us, written_at
+      from (
          select i.*, coalesce(i.send_at, (select now from shared_clock) + i.delay_us * interval '1 microsecond', (select now from shared_clock)) as due_at
            from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
                         unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated, unnest($30::bigint[]) as transit_us, unnest($31::timestamptz[]) as written_at) i
@@ -6191,7 +6175,7 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
                                                  where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
                                                    and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
                                                  order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
-      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
+      from (select f.*, false::int::smallint as handed_off from fresh f) n
 ) r (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
                                      updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
                                      first_attempt_at, subqueue)
@@ -8022,22 +8006,20 @@ returning 1;
 -- name: store.publishManySQL
 with inserted as (
     insert into "notifyq".outbox_events (id, topic, key, body, tenant, headers)
-    select coalesce(e.given_id, ((select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p) || e.tail)::uuid),
-           e.topic, e.key, e.body, e.tenant, e.headers::jsonb
-      from (select unnest($1::uuid[]) as given_id, unnest($2::text[]) as tail, unnest($3::text[]) as topic, unnest($4::text[]) as key, unnest($5::text[]) as tenant, unnest($6::bytea[]) as body, unnest($7::text[]) as headers) e
+    select coalesce(e.given_id, (p.prefix || e.tail)::uuid), e.topic, e.key, e.body, e.tenant, e.headers::jsonb
+      from (select (select prefix from (
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p)) p (prefix), (select unnest($1::uuid[]) as given_id, unnest($2::text[]) as tail, unnest($3::text[]) as topic, unnest($4::text[]) as key, unnest($5::text[]) as tenant, unnest($6::bytea[]) as body, unnest($7::text[]) as headers) e
     returning id
 )
 select id, (select pg_current_xact_id()::text::bigint) from inserted;
 
 -- name: store.publishManySQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), inserted_rows (id, topic, key, body, tenant, headers, created_at, next_attempt_at) as materialized (
-    select *, (select now from shared_clock), (select now from shared_clock) from (select coalesce(e.given_id, ((select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p) || e.tail)::uuid),
-           e.topic, e.key, e.body, e.tenant, e.headers::jsonb
-      from (select unnest($1::uuid[]) as given_id, unnest($2::text[]) as tail, unnest($3::text[]) as topic, unnest($4::text[]) as key, unnest($5::text[]) as tenant, unnest($6::bytea[]) as body, unnest($7::text[]) as headers) e
+    select *, (select now from shared_clock), (select now from shared_clock) from (select coalesce(e.given_id, (p.prefix || e.tail)::uuid), e.topic, e.key, e.body, e.tenant, e.headers::jsonb
+      from (select (select prefix from (
+    select overlay(lpad(to_hex(trunc(extract(epoch from (select now from shared_clock)) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p)) p (prefix), (select unnest($1::uuid[]) as given_id, unnest($2::text[]) as tail, unnest($3::text[]) as topic, unnest($4::text[]) as key, unnest($5::text[]) as tenant, unnest($6::bytea[]) as body, unnest($7::text[]) as headers) e
     ) r (id, topic, key, body, tenant, headers)
 ), inserted as (
     insert into "notifyq".outbox_events (id, topic, key, body, tenant, headers, created_at, next_attempt_at)
@@ -8051,8 +8033,8 @@ with clock as materialized (
     select prefix, (extract(epoch from clock_timestamp()) * 1000000)::bigint << 10 as base,
            current_setting('transaction_isolation') = 'serializable' as is_serializable
       from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p
 ), starts as materialized (
     select array(select coalesce((select e.seq + 1 from "notifyq".outbox_events e
                                    where not c.is_serializable and e.order_key = k.order_key and e.seq >= c.base and e.published_at is null
@@ -8080,8 +8062,8 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
     select prefix, (extract(epoch from clock_timestamp()) * 1000000)::bigint << 10 as base,
            current_setting('transaction_isolation') = 'serializable' as is_serializable
       from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
+    select overlay(lpad(to_hex(trunc(extract(epoch from (select now from shared_clock)) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p
 ), starts as materialized (
     select array(select coalesce((select e.seq + 1 from "notifyq".outbox_events e
                                    where not c.is_serializable and e.order_key = k.order_key and e.seq >= c.base and e.published_at is null
@@ -8113,56 +8095,52 @@ select id, (select pg_current_xact_id()::text::bigint) from inserted;
 -- name: store.publishSQL
 with inserted as (
     insert into "notifyq".outbox_events (id, topic, key, body, tenant)
-    select coalesce(e.given_id, ((select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p) || e.tail)::uuid),
-           e.topic, e.key, e.body, e.tenant
-      from (select $1::uuid as given_id, $2::text as tail, $3::text as topic, $4::text as key, $5::text as tenant, $6::bytea as body) e
+    select coalesce(e.given_id, (p.prefix || e.tail)::uuid), e.topic, e.key, e.body, e.tenant
+      from (
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p, (select $1::uuid as given_id, $2::text as tail, $3::text as topic, $4::text as key, $5::text as tenant, $6::bytea as body) e
     returning id
 )
-select id, (select pg_current_xact_id()::text::bigint) from inserted;
+select id, pg_current_xact_id()::text::bigint from inserted;
 
 -- name: store.publishSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), inserted_rows (id, topic, key, body, tenant, created_at, next_attempt_at) as materialized (
-    select *, (select now from shared_clock), (select now from shared_clock) from (select coalesce(e.given_id, ((select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p) || e.tail)::uuid),
-           e.topic, e.key, e.body, e.tenant
-      from (select $1::uuid as given_id, $2::text as tail, $3::text as topic, $4::text as key, $5::text as tenant, $6::bytea as body) e
+    select *, (select now from shared_clock), (select now from shared_clock) from (select coalesce(e.given_id, (p.prefix || e.tail)::uuid), e.topic, e.key, e.body, e.tenant
+      from (
+    select overlay(lpad(to_hex(trunc(extract(epoch from (select now from shared_clock)) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p, (select $1::uuid as given_id, $2::text as tail, $3::text as topic, $4::text as key, $5::text as tenant, $6::bytea as body) e
     ) r (id, topic, key, body, tenant)
 ), inserted as (
     insert into "notifyq".outbox_events (id, topic, key, body, tenant, created_at, next_attempt_at)
     select * from inserted_rows where not exists (select from "notifyq".schema_version limit 0)
     returning id
 )
-select id, (select pg_current_xact_id()::text::bigint) from inserted;
+select id, pg_current_xact_id()::text::bigint from inserted;
 
 -- name: store.publishWithHeadersSQL
 with inserted as (
     insert into "notifyq".outbox_events (id, topic, key, body, tenant, headers)
-    select coalesce(e.given_id, ((select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p) || e.tail)::uuid),
-           e.topic, e.key, e.body, e.tenant, e.headers::jsonb
-      from (select $1::uuid as given_id, $2::text as tail, $3::text as topic, $4::text as key, $5::text as tenant, $6::bytea as body, $7::text as headers) e
+    select coalesce(e.given_id, (p.prefix || e.tail)::uuid), e.topic, e.key, e.body, e.tenant, e.headers::jsonb
+      from (
+    select overlay(lpad(to_hex(trunc(extract(epoch from statement_timestamp()) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p, (select $1::uuid as given_id, $2::text as tail, $3::text as topic, $4::text as key, $5::text as tenant, $6::bytea as body, $7::text as headers) e
     returning id
 )
-select id, (select pg_current_xact_id()::text::bigint) from inserted;
+select id, pg_current_xact_id()::text::bigint from inserted;
 
 -- name: store.publishWithHeadersSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), inserted_rows (id, topic, key, body, tenant, headers, created_at, next_attempt_at) as materialized (
-    select *, (select now from shared_clock), (select now from shared_clock) from (select coalesce(e.given_id, ((select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p) || e.tail)::uuid),
-           e.topic, e.key, e.body, e.tenant, e.headers::jsonb
-      from (select $1::uuid as given_id, $2::text as tail, $3::text as topic, $4::text as key, $5::text as tenant, $6::bytea as body, $7::text as headers) e
+    select *, (select now from shared_clock), (select now from shared_clock) from (select coalesce(e.given_id, (p.prefix || e.tail)::uuid), e.topic, e.key, e.body, e.tenant, e.headers::jsonb
+      from (
+    select overlay(lpad(to_hex(trunc(extract(epoch from (select now from shared_clock)) * 4096000)::bigint), 15, '0')
+                   placing '7' from 13 for 0) as prefix) p, (select $1::uuid as given_id, $2::text as tail, $3::text as topic, $4::text as key, $5::text as tenant, $6::bytea as body, $7::text as headers) e
     ) r (id, topic, key, body, tenant, headers)
 ), inserted as (
     insert into "notifyq".outbox_events (id, topic, key, body, tenant, headers, created_at, next_attempt_at)
     select * from inserted_rows where not exists (select from "notifyq".schema_version limit 0)
     returning id
 )
-select id, (select pg_current_xact_id()::text::bigint) from inserted;
+select id, pg_current_xact_id()::text::bigint from inserted;
 
 -- name: store.publishedSQL
 update "notifyq".outbox_events e

@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// are additive, so that workers of the previous release keep running during an upgrade.
-	Version = 84
+	Version = 85
 	// Default is the default schema name.
 	Default = "notifyq"
 	// VersionTable is the table whose only row holds the schema version.
@@ -91,7 +91,16 @@ func Views() []string { return []string{"notification_jobs"} }
 
 // Functions lists the functions that are required at startup. Each has its argument types, because the application may have
 // overloads.
-func Functions() []string { return []string{"event_id(uuid, smallint, integer)"} }
+func Functions() []string {
+	return []string{
+		"event_id(uuid, smallint, integer)",
+		"refuse_row(text)",
+		"check_notification_row(text, text, text, smallint, smallint, timestamptz, timestamptz, timestamptz)",
+		"check_queue_row(smallint, smallint, smallint, smallint, integer, uuid, text, " +
+			"timestamptz, timestamptz, timestamptz, timestamptz, timestamptz)",
+		"check_event_row(uuid, smallint, integer, smallint, text, text, bytea, integer, uuid, text, timestamptz, timestamptz, text)",
+	}
+}
 
 // ServiceFunctions lists the functions that are granted but not required at startup: the SQL interface, its helpers,
 // and erasure.
