@@ -793,6 +793,7 @@ CREATE TABLE report_counts (
     account_delivered  bigint NOT NULL DEFAULT 0,
     account_bounced    bigint NOT NULL DEFAULT 0,
     account_complained bigint NOT NULL DEFAULT 0,
+    soft_bounced       bigint NOT NULL DEFAULT 0,
 
     CONSTRAINT report_counts_pkey PRIMARY KEY (channel, hour, shard)
 ) WITH (fillfactor=50);
@@ -1741,7 +1742,7 @@ create or replace function {{.Schema}}.event_id(job uuid, status smallint, redri
     return (left(job::text, 14) || '8' || lpad(to_hex(((status - 2) << 10) | redrives), 3, '0') || right(job::text, 18))::uuid;
 
 create or replace function {{.Schema}}.check_invariants() returns table (invariant text, job_id uuid, detail text)
-    language sql stable
+    language sql stable set enable_nestloop = off set jit = off
 begin atomic
     select 'a job has exactly one of a queue row and an outcome', n.id,
            case when q.id is null then 'it has neither' else 'it has both' end
@@ -3704,4 +3705,4 @@ GRANT EXECUTE ON FUNCTION check_notification_row(text,text,text,smallint,smallin
 GRANT EXECUTE ON FUNCTION check_queue_row(smallint,smallint,smallint,smallint,integer,uuid,text,timestamp with time zone,timestamp with time zone,timestamp with time zone,timestamp with time zone,timestamp with time zone) TO pg_write_all_data;
 GRANT EXECUTE ON FUNCTION record_erasure(text[],text,text,text,integer) TO pg_write_all_data;
 GRANT EXECUTE ON FUNCTION refuse_row(text) TO pg_write_all_data;
-INSERT INTO schema_version (version) VALUES (85);
+INSERT INTO schema_version (version) VALUES (86);

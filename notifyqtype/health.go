@@ -345,4 +345,7 @@ type ReportRates struct {
 
 	Bounced    int // excludes soft bounces
 	Complained int
+
+	// SoftBounced is not part of any rate. It is zero in [ChannelState.AccountReports].
+	SoftBounced int
 }

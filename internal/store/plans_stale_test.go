@@ -122,5 +122,6 @@ func (p *planTables) functionPlans() map[string]planned {
 		"replace_group":    call(`select @replace_group('many', 'k5', '{}'::uuid[])`),
 		"decide_fallbacks": call(`select count(*) from @decide_fallbacks($1::uuid[], $2::text)`, ids, primaryChanged),
 		"backlog_room_for": call(`select @backlog_room_for('rare', 1000, now(), 1)`),
+		"check_invariants": call(`select count(*) from @check_invariants()`),
 	}
 }

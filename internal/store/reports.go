@@ -367,6 +367,8 @@ type ReportCounts struct {
 	Complained int
 	Expected   bool // retries on the channel wait for reports
 
+	SoftBounced int // not part of Bounced
+
 	// The part of each count that concerns tenants' own accounts.
 	AccountDelivered  int
 	AccountBounced    int
@@ -384,6 +386,7 @@ var reportCountColumns = columns[ReportCounts]{
 	{"delivered", "integer", perItem(func(c *ReportCounts) pgtype.Int4 { return int4(c.Delivered) })},
 	{"bounced", "integer", perItem(func(c *ReportCounts) pgtype.Int4 { return int4(c.Bounced) })},
 	{"complained", "integer", perItem(func(c *ReportCounts) pgtype.Int4 { return int4(c.Complained) })},
+	{"soft_bounced", "integer", perItem(func(c *ReportCounts) pgtype.Int4 { return int4(c.SoftBounced) })},
 	{"account_delivered", "integer", perItem(func(c *ReportCounts) pgtype.Int4 { return int4(c.AccountDelivered) })},
 	{"account_bounced", "integer", perItem(func(c *ReportCounts) pgtype.Int4 { return int4(c.AccountBounced) })},
 	{"account_complained", "integer", perItem(func(c *ReportCounts) pgtype.Int4 { return int4(c.AccountComplained) })},
@@ -394,6 +397,7 @@ insert into @report_counts as c (hour, shard, {columns}) select `+thisHourSQL+`,
 on conflict (channel, hour, shard) do update
    set expected = c.expected or excluded.expected, delivered = c.delivered + excluded.delivered,
        bounced = c.bounced + excluded.bounced, complained = c.complained + excluded.complained,
+       soft_bounced = c.soft_bounced + excluded.soft_bounced,
        account_delivered = c.account_delivered + excluded.account_delivered,
        account_bounced = c.account_bounced + excluded.account_bounced,
        account_complained = c.account_complained + excluded.account_complained`, reportCountColumns.placeholders(2)...)
@@ -424,14 +428,15 @@ var reportRatesSQL = register(`
 select c.channel, greatest(c.reported, c.complained, (
            select sum(m.count) from @outcome_minutes m
             where m.minute >= to_timestamp((` + thisHourSQL + ` - 24) * 3600.0) and m.channel = c.channel and m.outcome = {sent}
-       ))::bigint, c.bounced::bigint, c.complained::bigint,
+       ))::bigint, c.bounced::bigint, c.complained::bigint, c.soft_bounced::bigint,
        greatest(c.own_reported, c.own_complained)::bigint, c.own_bounced::bigint, c.own_complained::bigint
   from (select c.channel, sum(c.delivered + c.bounced) as reported, sum(c.bounced) as bounced, sum(c.complained) as complained,
+               sum(c.soft_bounced) as soft_bounced,
                sum(c.account_delivered + c.account_bounced) as own_reported,
                sum(c.account_bounced) as own_bounced,
                sum(c.account_complained) as own_complained
           from @report_counts c where c.hour >= ` + thisHourSQL + ` - 24 group by c.channel limit 1000) c
- where c.reported + c.complained > 0`)
+ where c.reported + c.complained + c.soft_bounced > 0`)
 
 // queueReportRates adds the rates to channels, which must be sorted bytewise by name.
 // channelStatesSQL does that, because its union inherits the "C" collation of the channel columns.
@@ -439,7 +444,8 @@ func (s *Store) queueReportRates(b *pgx.Batch, channels *[]ChannelRow) {
 	queueForEachRow(b, s.sql(reportRatesSQL), nil, func(row pgx.CollectableRow) error {
 		var name string
 		var rates, own notifyqtype.ReportRates
-		if err := row.Scan(&name, &rates.Sent, &rates.Bounced, &rates.Complained, &own.Sent, &own.Bounced, &own.Complained); err != nil {
+		err := row.Scan(&name, &rates.Sent, &rates.Bounced, &rates.Complained, &rates.SoftBounced, &own.Sent, &own.Bounced, &own.Complained)
+		if err != nil {
 			return err
 		}
 

@@ -2494,10 +2494,11 @@ select count(*) from (select from (select * from "notifyq".notice_requests r whe
  limit $10::bigint) counted;
 
 -- name: store.countReportsSQL
-insert into "notifyq".report_counts as c (hour, shard, channel, expected, delivered, bounced, complained, account_delivered, account_bounced, account_complained) select (extract(epoch from statement_timestamp())::bigint / 3600)::integer, $1::smallint, unnest($2::text[]) as channel, unnest($3::boolean[]) as expected, unnest($4::integer[]) as delivered, unnest($5::integer[]) as bounced, unnest($6::integer[]) as complained, unnest($7::integer[]) as account_delivered, unnest($8::integer[]) as account_bounced, unnest($9::integer[]) as account_complained
+insert into "notifyq".report_counts as c (hour, shard, channel, expected, delivered, bounced, complained, soft_bounced, account_delivered, account_bounced, account_complained) select (extract(epoch from statement_timestamp())::bigint / 3600)::integer, $1::smallint, unnest($2::text[]) as channel, unnest($3::boolean[]) as expected, unnest($4::integer[]) as delivered, unnest($5::integer[]) as bounced, unnest($6::integer[]) as complained, unnest($7::integer[]) as soft_bounced, unnest($8::integer[]) as account_delivered, unnest($9::integer[]) as account_bounced, unnest($10::integer[]) as account_complained
 on conflict (channel, hour, shard) do update
    set expected = c.expected or excluded.expected, delivered = c.delivered + excluded.delivered,
        bounced = c.bounced + excluded.bounced, complained = c.complained + excluded.complained,
+       soft_bounced = c.soft_bounced + excluded.soft_bounced,
        account_delivered = c.account_delivered + excluded.account_delivered,
        account_bounced = c.account_bounced + excluded.account_bounced,
        account_complained = c.account_complained + excluded.account_complained;
@@ -9820,14 +9821,15 @@ returning w.id, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_
 select c.channel, greatest(c.reported, c.complained, (
            select sum(m.count) from "notifyq".outcome_minutes m
             where m.minute >= to_timestamp(((extract(epoch from statement_timestamp())::bigint / 3600)::integer - 24) * 3600.0) and m.channel = c.channel and m.outcome = 2
-       ))::bigint, c.bounced::bigint, c.complained::bigint,
+       ))::bigint, c.bounced::bigint, c.complained::bigint, c.soft_bounced::bigint,
        greatest(c.own_reported, c.own_complained)::bigint, c.own_bounced::bigint, c.own_complained::bigint
   from (select c.channel, sum(c.delivered + c.bounced) as reported, sum(c.bounced) as bounced, sum(c.complained) as complained,
+               sum(c.soft_bounced) as soft_bounced,
                sum(c.account_delivered + c.account_bounced) as own_reported,
                sum(c.account_bounced) as own_bounced,
                sum(c.account_complained) as own_complained
           from "notifyq".report_counts c where c.hour >= (extract(epoch from statement_timestamp())::bigint / 3600)::integer - 24 group by c.channel limit 1000) c
- where c.reported + c.complained > 0;
+ where c.reported + c.complained + c.soft_bounced > 0;
 
 -- name: store.reportedPayloadSQL
 select case when n.sensitive then 'null' else n.payload end, (n.on_ambiguous >= 4 and n.erased_at is null) and n.sensitive is null from "notifyq".notifications n where n.id = $1;

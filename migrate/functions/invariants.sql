@@ -10,8 +10,9 @@ create or replace function {{.Schema}}.event_id(job uuid, status smallint, redri
 
 -- Returns a row for each violation of a rule that spans tables. It is one statement, so it reads one snapshot. A job that
 -- a report has settled keeps the row of its last attempt, and any earlier event. On Citus, migrate converts it to PL/pgSQL.
+-- It joins whole tables, so a nested loop is never right, even if the planner believes that the queue is empty.
 create or replace function {{.Schema}}.check_invariants() returns table (invariant text, job_id uuid, detail text)
-    language sql stable
+    language sql stable set enable_nestloop = off set jit = off
 begin atomic
     select 'a job has exactly one of a queue row and an outcome', n.id,
            case when q.id is null then 'it has neither' else 'it has both' end

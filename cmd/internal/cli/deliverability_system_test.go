@@ -54,6 +54,27 @@ func TestSystemAlarmPausesItsCampaign(t *testing.T) {
 	}
 }
 
+func TestSystemStatusCountsSoftBounces(t *testing.T) {
+	testlevel.Slow(t)
+	t.Parallel()
+	l := newLive(t)
+	job, err := l.client.Schedule(t.Context(), notifyq.Notification{
+		IdempotencyKey: "full",
+		Channel:        notifyq.ChannelEmail,
+		Recipient:      "full@example.com",
+		Payload:        []byte(`{}`),
+	})
+	require.NoError(t, err)
+	l.exec(t, finishSQL(store.StatusSent))
+
+	_, err = l.client.RecordReports(t.Context(), []notifyq.Report{{Provider: "smtp", Kind: notifyq.ReportSoftBounced, JobID: job.ID}})
+	require.NoError(t, err)
+	require.Contains(t, l.ok(t, "status"), "EMAIL in the last 24 h: 1 bounce and 0 complaints among 1 sent job.")
+
+	l.bounce(t, "acme", "spring")
+	require.Contains(t, l.ok(t, "status"), "EMAIL in the last 24 h: 15 bounces and 0 complaints")
+}
+
 func TestSystemAlarmListsItsJobs(t *testing.T) {
 	testlevel.Slow(t)
 	t.Parallel()

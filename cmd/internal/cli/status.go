@@ -22,7 +22,7 @@ func statusCommand() command {
 	return command{
 		name:    "status",
 		summary: "show current problems, most severe first",
-		details: "It also shows the channels, and the bounces and complaints among the jobs of the last 24 hours. With a key that is limited\n" +
+		details: "It also shows the channels, and their bounces and complaints of the last 24 hours. With a key that is limited\n" +
 			"to one tenant, the report covers that tenant's jobs. The exit code is 0 even if there are problems.",
 		example: "notifyq status",
 		access:  "the scope read",
@@ -49,7 +49,7 @@ type statusDetails struct {
 	redrives     items[redrive]
 	holds        api.Holds
 	counts       *metrics
-	reports      api.Deliverability
+	reports      recentReports
 }
 
 func (s *session) status(ctx context.Context, args []string) error {
@@ -121,8 +121,8 @@ func (s *session) loadDetails(ctx context.Context, raw *overview) statusDetails 
 	if s.json {
 		raw.Failures = load("/failures", &struct{}{})
 		raw.Endpoints = load("/webhook-endpoints", &struct{}{})
-	} else {
-		details.reports = s.recentReports(ctx)
+	} else if details.tenantScoped {
+		details.reports = s.tenantReports(ctx)
 	}
 
 	if details.tenantScoped {
@@ -152,7 +152,11 @@ func (s *session) printStatus(report *health, details *statusDetails) {
 		}
 	}
 
-	s.printReports(&details.reports)
+	if details.tenantScoped {
+		s.printReports(details.reports)
+	} else {
+		s.printReports(report.channelReports())
+	}
 	s.printDraining(details.workers.Items)
 
 	if len(report.Channels) > 0 {
@@ -165,41 +169,57 @@ func (s *session) printStatus(report *health, details *statusDetails) {
 	}
 }
 
-// recentReports reads only one page, because each can take a second.
-func (s *session) recentReports(ctx context.Context) api.Deliverability {
+// recentReports holds the counts of the last day.
+type recentReports struct {
+	byChannel map[string]api.ReportCounts
+	partial   bool // only the newest jobs were counted
+}
+
+// channelReports returns the hourly counts that the health report already has. A tenant's report has none.
+func (h *health) channelReports() recentReports {
+	reports := recentReports{byChannel: map[string]api.ReportCounts{}}
+	for i := range h.Channels {
+		if c := &h.Channels[i]; c.Reports != nil {
+			reports.byChannel[c.Channel] = *c.Reports
+		}
+	}
+	return reports
+}
+
+// tenantReports counts a tenant's jobs. It reads only one page, because each can take a second.
+func (s *session) tenantReports(ctx context.Context) recentReports {
 	since := s.now().Add(-24 * time.Hour).UTC().Format(time.RFC3339)
 	var page api.Deliverability
 	_, err := s.get(ctx, "/deliverability"+queryOf("since", since), &page)
 	if err != nil && !hasStatus(err, http.StatusForbidden, http.StatusNotFound) {
 		s.warn("Could not load /deliverability: " + err.Error())
 	}
-	return page
+
+	reports := recentReports{byChannel: map[string]api.ReportCounts{}, partial: page.NextCursor != ""}
+	for i := range page.Items {
+		c := &page.Items[i]
+		reports.byChannel[c.Channel] = api.ReportCounts{Sent: c.Sent, Bounced: c.Bounced, Complained: c.Complained}
+	}
+	return reports
 }
 
 // printReports prints a line for each channel with bounces or complaints. Their jobs count as SENT.
-func (s *session) printReports(page *api.Deliverability) {
-	sums := map[string]api.DeliverabilityCounts{}
-	for i := range page.Items {
-		c := &page.Items[i]
-		sum := sums[c.Channel]
-		sum.Add(c)
-		sums[c.Channel] = sum
-	}
-
-	maps.DeleteFunc(sums, func(_ string, c api.DeliverabilityCounts) bool { return c.Bounced+c.Complained == 0 })
-	if len(sums) == 0 {
+func (s *session) printReports(reports recentReports) {
+	counts := maps.Clone(reports.byChannel)
+	maps.DeleteFunc(counts, func(_ string, c api.ReportCounts) bool { return c.Bounced+c.Complained == 0 })
+	if len(counts) == 0 {
 		return
 	}
 
 	s.println("")
-	for _, channel := range slices.Sorted(maps.Keys(sums)) {
-		c := sums[channel]
+	for _, channel := range slices.Sorted(maps.Keys(counts)) {
+		c := counts[channel]
 		s.println(channel + " in the last 24 h: " + countNoun(c.Bounced, "bounce") + " and " + countNoun(c.Complained, "complaint") +
 			" among " + countNoun(c.Sent, "sent job") + ".")
 	}
 
 	advice := "For details"
-	if page.NextCursor != "" {
+	if reports.partial {
 		advice = "Only the newest jobs were counted. For all"
 	}
 

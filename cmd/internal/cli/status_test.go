@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -134,16 +135,32 @@ func TestExplainShowsTheErrorBehindAHold(t *testing.T) {
 		api.run(t, "explain", jobID).first())
 }
 
-func TestStatusShowsBouncesAndComplaints(t *testing.T) {
+func TestStatusShowsBouncesWithoutCountingJobs(t *testing.T) {
 	t.Parallel()
-	const counts = `"items":[{"tenant":"a","channel":"EMAIL","sent":100,"bounced":4,"hardBounced":3},{"channel":"SMS","sent":9},
-		{"tenant":"b","channel":"EMAIL","sent":24,"bounced":2,"hardBounced":2,"complained":1}]`
+	api := newFake(t, map[string]string{"GET /status": `{"channels":[
+		{"channel":"EMAIL","reports":{"sent":124,"bounced":6,"hardBounced":5,"complained":1}},
+		{"channel":"PUSH"},
+		{"channel":"SMS","reports":{"sent":9}}]}`})
+
+	const want = "\n\nEMAIL in the last 24 h: 6 bounces and 1 complaint among 124 sent jobs.\nFor details: notifyq deliverability -since 24h\n"
+	require.Contains(t, api.run(t, "status").out, want)
+	require.NotContains(t, strings.Join(api.requests(), "\n"), "/deliverability")
+}
+
+func TestStatusShowsATenantsBouncesAndComplaints(t *testing.T) {
+	t.Parallel()
+	const counts = `"items":[{"tenant":"a","channel":"EMAIL","sent":124,"bounced":6,"hardBounced":5,"complained":1},
+		{"tenant":"a","channel":"SMS","sent":9}]`
 	for response, want := range map[string]string{
 		`{` + counts + `}`:                       "\nEMAIL in the last 24 h: 6 bounces and 1 complaint among 124 sent jobs.\nFor details: notifyq deliverability -since 24h\n",
 		`{` + counts + `,"nextCursor":"c"}`:      "\nEMAIL in the last 24 h: 6 bounces and 1 complaint among 124 sent jobs.\nOnly the newest jobs were counted. For all: notifyq deliverability -since 24h\n",
 		`{"items":[{"channel":"SMS","sent":9}]}`: "",
 	} {
-		api := newFake(t, map[string]string{"GET /status": healthy, "GET /deliverability": response})
+		api := newFake(t, map[string]string{
+			"GET /status":         healthy,
+			"GET /workers":        `{"status":403,"code":"tenant_key"}`,
+			"GET /deliverability": response,
+		})
 		require.Equal(t, "OK: no problems found.\n"+want, api.run(t, "status").out)
 	}
 }

@@ -218,7 +218,7 @@ func (b *batch) countBounces(ctx context.Context) error {
 	return b.store.CountBounces(ctx, b.tx, slices.Collect(maps.Values(counts)))
 }
 
-// countReports updates the rates. Like the vendors' rates, they exclude soft bounces.
+// countReports updates the hourly counts. Soft bounces are counted apart, because the vendors' rates exclude them.
 func (b *batch) countReports(ctx context.Context) error {
 	var counts []store.ReportCounts
 	for _, r := range b.reports {
@@ -240,6 +240,8 @@ func (b *batch) countReports(ctx context.Context) error {
 		case notifyqtype.ReportBounced:
 			counts[i].Bounced++
 			counts[i].AccountBounced += r.accountCount()
+		case notifyqtype.ReportSoftBounced:
+			counts[i].SoftBounced++
 		case notifyqtype.ReportComplained:
 			counts[i].Complained++
 			counts[i].AccountComplained += r.accountCount()

@@ -64,6 +64,17 @@ type ChannelState struct {
 	ReadyWaitSeconds float64  `json:"readyWaitSeconds" minimum:"0" doc:"Like waitSeconds, but ignoring tenants, destinations and recipients that are held back"`
 	RateLimited      int      `json:"rateLimited" minimum:"0" doc:"Number of jobs deferred by a recipient rate limit, among the next 300 due jobs of each priority"`
 	Budget           *Budget  `json:"budget,omitempty" doc:"The channel's own daily budget, if it has one"`
+
+	Reports *ReportCounts `json:"reports,omitempty" doc:"The delivery reports of the last 24 hours and the current one. Omitted if there were none, and for a key restricted to a tenant"`
+}
+
+// ReportCounts counts a channel's recent messages and their delivery reports.
+type ReportCounts struct {
+	_           struct{} `additionalProperties:"true"`
+	Sent        int      `json:"sent" minimum:"0" doc:"Sent jobs, or reported messages if there are more of those"`
+	Bounced     int      `json:"bounced" minimum:"0" doc:"Hard and soft bounces"`
+	HardBounced int      `json:"hardBounced" minimum:"0" doc:"The part of bounced whose address is invalid"`
+	Complained  int      `json:"complained" minimum:"0"`
 }
 
 // Budget is a channel's daily budget.
