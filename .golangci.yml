@@ -220,9 +220,9 @@ linters:
       # Documentation snippets omit routine error handling.
       - path: internal/test/docs/
         linters: [ineffassign, staticcheck]
-      # Packages testmode, timing, schema and core use these embedded fields through an unexported method, which the linter cannot trace.
+      # Packages testmode, timing and core use these embedded fields through an unexported method, which the linter cannot trace.
       - linters: [unused]
-        text: (testOptions|marginSlot|clientBase|relayOptions|clientStages|workerStages|deliveryFacts|hiddenInternals|hiddenTemplates|hiddenOptions|finalScript) is unused
+        text: (testOptions|marginSlot|clientBase|relayOptions|clientStages|workerStages|deliveryFacts|hiddenInternals|hiddenTemplates|hiddenOptions) is unused
       # The linter does not know that pgx.ForEachRow and pgx.CollectRows call rows.Err.
       - linters: [rowserrcheck]
         source: "Query\\("

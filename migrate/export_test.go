@@ -20,6 +20,9 @@ func QuickUp(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, err
 	return up(ctx, pool, valid)
 }
 
+// UpWithScript is schema.Install with options and a result.
+var UpWithScript = upWithScript
+
 // LockKey is for tests that hold the schema's lock.
 func LockKey(schemaName string) int64 { return lockKey(schemaName) }
 

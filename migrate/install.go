@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/tern/v2/migrate"
 
 	"github.com/notifyq/notifyq/internal/store/schema"
@@ -14,7 +15,12 @@ import (
 // This file creates a test's schema from notifyqtest/schema.sql, which is quicker than the migrations. It takes no lock and cannot
 // resume, because nobody else knows the schema's name.
 
-type finalScript = schema.Script
+func init() {
+	schema.Install = func(ctx context.Context, pool *pgxpool.Pool, name, script string) error {
+		_, err := upWithScript(ctx, pool, Options{Schema: name}, script)
+		return err
+	}
+}
 
 // scriptServesSQL reports whether the migrations would have the script's result. They adapt to Citus, to default privileges and to
 // autovacuum's settings. They also explain why a server or a role is unsuitable.
@@ -35,8 +41,7 @@ const scriptSettingsSQL = `select set_config('search_path', '{{.Schema}}, pg_tem
 
 // installScript reports false if there is no script, or if it does not serve this database. It has then changed nothing.
 func (s *session) installScript(ctx context.Context) (installed bool, err error) {
-	script := *schema.ScriptOf(&s.opts.Options)
-	if script == "" {
+	if s.opts.script == "" {
 		return false, nil
 	}
 
@@ -48,7 +53,7 @@ func (s *session) installScript(ctx context.Context) (installed bool, err error)
 		return false, nil
 	}
 
-	script = strings.ReplaceAll(script, "\r\n", "\n") // see loadTemplates
+	script := strings.ReplaceAll(s.opts.script, "\r\n", "\n") // see loadTemplates
 	for _, st := range stepsOf(&migrate.Migration{UpSQL: script}) {
 		sql := strings.ReplaceAll(scriptSettingsSQL+st.sql, "{{.Schema}}", schema.Quote(s.opts.Schema))
 		if _, err := s.conn.Exec(ctx, sql); err != nil {

@@ -95,8 +95,10 @@ func install(t *testing.T, pool *pgxpool.Pool, name string) (usedScript bool) {
 	t.Helper()
 	log := &logged{}
 	opts := migrate.Options{Schema: name, Logger: log.logger()}
-	*schema.ScriptOf(&opts) = strings.ReplaceAll(readScript(t), "\n", "\r\n") // as Git may check it out
-	requireUp(t, pool, opts, migrate.Result{To: schema.Version})
+	script := strings.ReplaceAll(readScript(t), "\n", "\r\n") // as Git may check it out
+	result, err := migrate.UpWithScript(t.Context(), pool, opts, script)
+	require.NoError(t, err)
+	require.Equal(t, migrate.Result{To: schema.Version}, result)
 
 	plain := migrate.Options{Schema: name}
 	requireUp(t, pool, plain, migrate.Result{From: schema.Version, To: schema.Version})
@@ -158,12 +160,11 @@ func TestScriptLeavesNothingOnAPoolersBackend(t *testing.T) {
 func TestScriptLeavesRefusalsToTheMigrations(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	var opts migrate.Options
-	*schema.ScriptOf(&opts) = readScript(t)
+	script := readScript(t)
 
 	_, _, withoutCreate := withRole(t)
-	require.ErrorIs(t, upError(t, withoutCreate, opts), migrate.ErrSchema)
+	require.ErrorIs(t, schema.Install(t.Context(), withoutCreate, schema.Default, script), migrate.ErrSchema)
 
 	latin1 := open(t, dbtest.NewDatabase(t, "encoding 'LATIN1' locale 'C'"))
-	require.ErrorIs(t, upError(t, latin1, opts), migrate.ErrSchema)
+	require.ErrorIs(t, schema.Install(t.Context(), latin1, schema.Default, script), migrate.ErrSchema)
 }

@@ -53,8 +53,6 @@ type Options struct {
 
 	// Logger records progress, lock waits, and warnings of a newer schema or of excess privileges. Nil disables logging.
 	Logger *slog.Logger
-
-	finalScript
 }
 
 // runOptions are Options with their defaults, and the waits that tests shorten.
@@ -62,6 +60,7 @@ type runOptions struct {
 	Options
 	lockPause     time.Duration
 	progressEvery time.Duration
+	script        string // see install.go
 }
 
 // Result holds the schema version before and after [Up]. The two are equal if no migration ran.
@@ -117,11 +116,16 @@ func (o Options) withDefaults() (runOptions, error) {
 // up to date, the privileges from [Grants] are enough. Errors wrap [ErrSchema], [ErrLocked], [ErrPooled] or a
 // PostgreSQL error.
 func Up(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, error) {
+	return upWithScript(ctx, pool, opts, "")
+}
+
+func upWithScript(ctx context.Context, pool *pgxpool.Pool, opts Options, script string) (Result, error) {
 	valid, err := opts.withDefaults()
 	if err != nil {
 		return Result{}, fmt.Errorf("migrate: %w", err)
 	}
 
+	valid.script = script
 	result, err := up(ctx, pool, valid)
 	if err != nil {
 		return Result{}, fmt.Errorf("migrate: %w", err)

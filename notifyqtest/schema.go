@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/store/schema"
-	"github.com/notifyq/notifyq/migrate"
+	_ "github.com/notifyq/notifyq/migrate" // sets schema.Install
 )
 
 // dropTimeout makes a test that leaves a transaction open fail instead of hang.
@@ -35,9 +35,7 @@ func NewSchema(t testing.TB, pool *pgxpool.Pool) string {
 		}
 	})
 
-	opts := migrate.Options{Schema: name}
-	*schema.ScriptOf(&opts) = schemaScript
-	if _, err := migrate.Up(t.Context(), pool, opts); err != nil {
+	if err := schema.Install(t.Context(), pool, name, schemaScript); err != nil {
 		t.Fatalf("notifyqtest: create a schema: %v", err)
 	}
 	return name

@@ -1,10 +1,11 @@
 package schema
 
-// Script lets notifyqtest give migrate.Up a script of the final schema, without public API. migrate.Options embeds it under an
-// unexported alias. It works like core.Hidden, which migrate cannot import.
-type Script struct{ text string }
+import (
+	"context"
 
-func (s *Script) script() *string { return &s.text }
+	"github.com/jackc/pgx/v5/pgxpool"
+)
 
-// ScriptOf returns the script that is hidden in v.
-func ScriptOf(v interface{ script() *string }) *string { return v.script() }
+// Install is migrate.Up for a new schema, with a script of the final schema. Package migrate sets it, so that notifyqtest needs no
+// public API for that.
+var Install func(ctx context.Context, pool *pgxpool.Pool, name, script string) error
