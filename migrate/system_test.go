@@ -40,7 +40,7 @@ func TestSystemUpgradeFromEveryVersion(t *testing.T) {
 func TestSystemUpgradeOnCitus(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	checkCitusUpgrades(t, 1, 11, schema.Version-1)
+	checkCitusUpgrades(t, 1, 11, lastWithPlainChecks) // later starting points would have been created as if without Citus
 }
 
 func TestSystemUpgradeScriptInOneTransaction(t *testing.T) {
