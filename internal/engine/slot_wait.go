@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// slotWait tells whether a channel's jobs have lately waited for slots. Time spent waiting adds to the total, and other time takes
+// slotWait reports whether a channel's jobs have recently waited for slots. Time spent waiting adds to the total, and other time takes
 // twice as much from it. The total thus grows only if jobs wait for over two thirds of the time.
 type slotWait struct {
 	total time.Duration
@@ -74,7 +74,7 @@ func (s *slotPool) mostlyCalling() bool {
 	return calling > 0 && 4*calling >= 3*s.active
 }
 
-// SlotsFull lists the channels whose jobs have lately waited for this worker's slots.
+// SlotsFull lists the channels whose jobs have recently waited for this worker's slots.
 func (e *Engine) SlotsFull() []string {
 	e.jobs.mu.Lock()
 	defer e.jobs.mu.Unlock()

@@ -107,7 +107,7 @@ func (s *Store) SendNow(ctx context.Context, q Querier, id uuid.UUID, tenant *st
 	return true, err
 }
 
-// applyChange runs a statement that returns a count, and reports whether that is positive.
+// applyChange runs a statement that returns a count, and reports whether that is positive. q must be a transaction.
 func (s *Store) applyChange(ctx context.Context, q Querier, st statement, args ...any) (bool, error) {
 	if err := s.Detect(ctx, q); err != nil {
 		return false, err

@@ -395,7 +395,11 @@ func (m *model) deferClaim(r *rapid.T) {
 
 func (m *model) cancel(r *rapid.T) {
 	id, j := m.job(r)
-	done, err := m.b.store.Cancel(m.ctx, m.b.Pool, id, nil, notifyqtype.Operation{Reason: "because"})
+	var done bool
+	err := store.InTx(m.ctx, m.b.Pool, func(tx store.Querier) (err error) {
+		done, err = m.b.store.Cancel(m.ctx, tx, id, nil, notifyqtype.Operation{Reason: "because"})
+		return err
+	})
 	require.NoError(r, err)
 	require.Equal(r, j.Status == 0, done)
 	if done {
@@ -405,7 +409,11 @@ func (m *model) cancel(r *rapid.T) {
 
 func (m *model) redrive(r *rapid.T) {
 	id, j := m.job(r)
-	done, err := m.b.store.Redrive(m.ctx, m.b.Pool, id, nil, storedRecipient, notifyqtype.Operation{})
+	var done bool
+	err := store.InTx(m.ctx, m.b.Pool, func(tx store.Querier) (err error) {
+		done, err = m.b.store.Redrive(m.ctx, tx, id, nil, storedRecipient, notifyqtype.Operation{})
+		return err
+	})
 	require.NoError(r, err)
 	may := (j.Status == 3 || j.Status == 4) && j.Reason != notifyq.ReasonExpired && !j.timeOver
 	require.Equal(r, may, done)
