@@ -82,7 +82,7 @@ type Node struct {
 	pools   []*pgxpool.Pool // every pool to close
 	client  *notifyq.Client
 	keys    *auth.Ring // nil without the API
-	worker  *worker    // nil without the worker, and with Settings.OutboxOnly
+	worker  *worker    // nil without the worker, and if only relays run
 	relays  []*relay   // those that run outside the worker
 	broker  Broker     // nil without OUTBOX_BROKER_URL
 	health  *health.Checker
@@ -165,7 +165,7 @@ func (n *Node) assemble(ctx context.Context) error {
 // initWork creates the worker and the relays.
 func (n *Node) initWork() error {
 	s := n.cfg.Settings
-	if !s.OutboxOnly {
+	if !s.OutboxOnly || s.WebhooksOnly {
 		attach := func(cfg *notifyq.WorkerConfig) {
 			core.Of(cfg).Development = n.cfg.Development
 			n.attachHooks(cfg)

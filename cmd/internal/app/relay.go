@@ -49,12 +49,11 @@ func (n *Node) initRelays() error {
 		PollInterval: s.WebhookPollInterval,
 		EventDetails: s.WebhookEventDetails,
 	}
-	if !s.OutboxOnly {
+	if n.worker != nil {
 		return n.addRelay(cfg)
 	}
 
-	// A worker would also recover and expire other workers' jobs, and might not record their events. So none runs here, and
-	// this relay deletes old events and purges tenants.
+	// No worker runs here, so this relay deletes old events and purges tenants.
 	n.log.Info("worker.outbox_only")
 	cfg.EventRetention = time.Duration(s.EventRetentionDays) * day
 	cfg.ParkedRetention = time.Duration(s.ParkedEventRetentionDays) * day

@@ -35,7 +35,7 @@ func brokerRows(s *Settings) []setting {
 		groupBroker,
 		row("OUTBOX_BROKER_URL", "", brokerURL(&s.BrokerURL),
 			"NATS, Kafka, RabbitMQ, SQS or SNS destination of the application's events; "+
-				"without a provider, the worker only publishes events and purges tenants").asSecret(),
+				"without a provider, the worker only publishes events, sends tenants' webhooks and purges tenants").asSecret(),
 		row("OUTBOX_BROKER_TOPICS", "", topicFilter(&s.BrokerTopics, "OUTBOX_BROKER_URL"),
 			"topics that go to the broker and not to WEBHOOK_URL; defaults to @application with OUTBOX_BROKER_URL; "+
 				"set it on workers without that URL too; add @forward for forwarded notifications"),
@@ -193,11 +193,23 @@ func (c *checker) checkBrokerWithoutWebhook() {
 
 // warnOfUnusedDelivery lists the settings whose owner probably forgot PROVIDER, or expects maintenance from this process.
 func (c *checker) warnOfUnusedDelivery() {
-	needWorker := []string{"REQUEST_EVENTS", "ENCRYPTION_KEYS", "RETENTION_DAYS", "ARCHIVE_DIR", "AUDIT_RETENTION_DAYS", "USERS"}
+	needWorker := []string{"REQUEST_EVENTS", "RETENTION_DAYS", "ARCHIVE_DIR", "AUDIT_RETENTION_DAYS", "USERS"}
 
 	if unused := c.givenForProviders(table(c.settings), needWorker); len(unused) > 0 {
-		c.warn("without PROVIDER, this worker only publishes events, and ignores " + strings.Join(unused, ", "))
+		c.warn("without PROVIDER, this worker delivers no notifications, and ignores " + strings.Join(unused, ", "))
 	}
+}
+
+// dropJobSettings lets a broker's worker share the environment of the workers with providers. It may lack their directories, so it
+// must not delete jobs that they would archive.
+func (s *Settings) dropJobSettings() {
+	s.RequestEvents = false
+	s.RateLimitMax = 0
+	s.Users = false
+	s.TemplatesDir = ""
+	s.RetentionDays = 0
+	s.ArchiveDir = ""
+	s.AuditRetentionDays = 0
 }
 
 // givenForProviders returns the names of the rows that are set, and that belong to a provider or are listed in others.

@@ -82,6 +82,7 @@ func (c *checker) checkWorker() {
 	if s.OutboxOnly {
 		c.checkWebhook()
 		c.warnOfUnusedDelivery()
+		s.dropJobSettings()
 		return
 	}
 

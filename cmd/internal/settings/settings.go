@@ -139,7 +139,7 @@ type Settings struct {
 
 	BrokerURL    string
 	BrokerTopics string // empty if no process has a broker
-	OutboxOnly   bool   // a worker with a broker and no provider, which runs only relays
+	OutboxOnly   bool   // a worker with a broker and no provider; it can also be WebhooksOnly
 
 	Reports reports.Config // only the secrets
 
@@ -148,7 +148,7 @@ type Settings struct {
 	TenantWebhookTopics        []string
 	TenantWebhookBody          notifyq.WebhookBody
 	TenantWebhookHeaders       string // valid for headertemplate.Parse
-	WebhooksOnly               bool   // a worker with encryption keys, and neither a provider nor a broker
+	WebhooksOnly               bool   // a worker with encryption keys and no provider
 
 	HasPortal bool
 	Portal    brand.Brand // without its name, which is in SenderNames
@@ -318,7 +318,7 @@ func (c *checker) readDelivery(table []setting) []setting {
 	noDefault := c.given["PROVIDER"] == "" && !c.opts.Dev
 	noProvider := noDefault && c.opts.delivers() && len(s.Own) == 0
 	s.OutboxOnly = noProvider && c.hasBroker()
-	s.WebhooksOnly = noProvider && !c.hasBroker() && c.hasEncryptionKeys()
+	s.WebhooksOnly = noProvider && c.hasEncryptionKeys()
 	if noDefault && (s.hasOwnProvider() || s.OutboxOnly || s.WebhooksOnly) {
 		s.Provider = "" // unconfigured channels must not fall back to the mock
 	}

@@ -61,7 +61,17 @@ func TestTenantWebhooksNeedNoProvider(t *testing.T) {
 	assert.Empty(t, s.Warnings)
 	assert.Equal(t, []notifyq.Setting{{Name: "BLOCK_CIDRS"}}, s.Compared(RoleWorker))
 
-	for _, fields := range []string{"PROVIDER=mock", "CHANNELS=SMS PROVIDER_SMS=mock", toBroker} {
+	s, err = load(worker, toBroker)
+	require.NoError(t, err)
+	assert.True(t, s.WebhooksOnly)
+	assert.Empty(t, s.Warnings)
+
+	s, err = load(worker, "RETENTION_DAYS=90 AUDIT_RETENTION_DAYS=90"+toBroker)
+	require.NoError(t, err)
+	assert.Zero(t, s.RetentionDays)
+	assert.Zero(t, s.AuditRetentionDays)
+
+	for _, fields := range []string{"PROVIDER=mock", "CHANNELS=SMS PROVIDER_SMS=mock", "PROVIDER=mock" + toBroker} {
 		s, err = load(worker, fields)
 		require.NoError(t, err, fields)
 		assert.False(t, s.WebhooksOnly, fields)
