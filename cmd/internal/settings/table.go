@@ -130,10 +130,12 @@ func workerRows(s *Settings) []setting {
 			"how often an idle worker polls for due jobs"),
 		row("WORKER_SHUTDOWN_TIMEOUT_MS", "10000", millis(&s.WorkerShutdownTimeout, 1, maxHourMs),
 			"time that in-flight deliveries get during graceful shutdown; allow 5 s more before killing the process"),
+
 		row("JOB_VISIBILITY_TIMEOUT_SECONDS", "300", seconds(&s.VisibilityTimeout, 1, daySeconds),
 			"lease duration, after which a crashed worker's jobs are recovered; leases of long deliveries are renewed"),
 		row("RECOVERY_INTERVAL_MS", "30000", millis(&s.RecoveryInterval, 100, maxDelayMs),
 			"how often a worker checks for expired leases"),
+
 		row("BASE_RETRY_DELAY_MS", "1000", millis(&s.BaseRetryDelay, 1, maxDelayMs),
 			"initial delay of the exponential backoff; doubles after each failed attempt"),
 		row("MAX_RETRY_DELAY_MS", "3600000", millis(&s.MaxRetryDelay, 1, maxDelayMs),
@@ -142,6 +144,7 @@ func workerRows(s *Settings) []setting {
 			"how long a job without an attempt limit is retried before it is dead-lettered"),
 		row("MAX_UNANSWERED_CALLS", "5", integer(&s.MaxUnansweredCalls, 1, notifyq.MaxAttemptsLimit),
 			"number of calls without a response after which a job without an attempt limit is dead-lettered; bounds duplicates"),
+
 		row("ALLOWED_RECIPIENTS", "", allowedRecipients(s, ""),
 			"the only domains, number prefixes and recipients that are sent to, on every channel; also holds back tenants' webhooks"),
 		row("AUTO_SUPPRESS", "true", boolean(&s.AutoSuppress),
@@ -150,10 +153,12 @@ func workerRows(s *Settings) []setting {
 			"publish a request.finished event with the outcome of each idempotency key; requires WEBHOOK_URL, ENCRYPTION_KEYS or that topic in OUTBOX_BROKER_TOPICS"),
 		row("REPORT_WAIT_MS", "auto", reportWait(&s.ReportWait),
 			"how long a retry after an unknown outcome waits for a delivery report; auto is 15 s on channels that receive reports"),
+
 		row("DISABLE_HIGH_PRIORITY_SLOT", "false", boolean(&s.DisableHighPrioritySlot),
 			"let any job use every slot; by default one is reserved for HIGH jobs if they are in use and WORKER_CONCURRENCY is 5 or more"),
 		row("LOW_PRIORITY_SHARE", "0", fraction(&s.LowPriorityShare, 0.9),
 			"fraction of each claim offered to lower priorities first, to prevent starvation; 0 means strict priority"),
+
 		row("RATE_LIMIT_MAX", "0", integer(&s.RateLimitMax, 0, 10_000),
 			"maximum deliveries per recipient in the rate limit window; 0 disables the limit"),
 		row("RATE_LIMIT_RESERVE", "0", integer(&s.RateLimitReserve, 0, 9_999),
@@ -231,6 +236,7 @@ func webhookRows(s *Settings) []setting {
 		row("WEBHOOK_TOPICS", "", topicFilter(&s.chosenWebhookTopics, "WEBHOOK_URL"),
 			"topics that go to WEBHOOK_URL; defaults to @notifyq, or with OUTBOX_BROKER_TOPICS to all that the broker does not take; "+
 				"* adds the application's events"),
+
 		row("WEBHOOK_POLL_INTERVAL_MS", "1000", millis(&s.WebhookPollInterval, 10, maxHourMs),
 			"how often an idle relay polls for due events, also for a broker"),
 		row("WEBHOOK_TIMEOUT_MS", "15000", millis(&s.WebhookTimeout, 1, maxHourMs), "timeout per webhook request"),
@@ -242,6 +248,7 @@ func webhookRows(s *Settings) []setting {
 			"add the job's tenant, channel, idempotency key, user, group, category and reason to the bodies of job events"),
 		row("WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.WebhookAllowCIDRs),
 			"private networks that are exempt from the SSRF protection of WEBHOOK_URL"),
+
 		row("TENANT_WEBHOOK_TOPICS", "", webhookTopics(&s.TenantWebhookTopics),
 			"the application's topics, to which tenants' endpoints can subscribe; add @notifyq to keep offering notifyq's events; "+
 				"requires ENCRYPTION_KEYS").readBy(RoleAPI),

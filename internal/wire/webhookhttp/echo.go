@@ -50,7 +50,7 @@ func (e *echoes) markWhole(source []byte, asWord bool) {
 
 		start := offset + i
 		end := start + len(source)
-		if !asWord || !e.splitsWord(start) && !e.splitsWord(end) {
+		if !asWord || (!e.splitsWord(start) && !e.splitsWord(end)) {
 			e.mark(start, end)
 		}
 		offset = start + 1
@@ -73,7 +73,7 @@ func (e *echoes) splitsWord(at int) bool {
 }
 
 func isAlphanumeric(b byte) bool {
-	return 'a' <= b && b <= 'z' || 'A' <= b && b <= 'Z' || '0' <= b && b <= '9'
+	return ('a' <= b && b <= 'z') || ('A' <= b && b <= 'Z') || ('0' <= b && b <= '9')
 }
 
 func (e *echoes) mark(start, end int) {
