@@ -201,12 +201,17 @@ func (e *endpoint) planResume(untried bool, now time.Time) (events int, probe bo
 		return 0, false
 	}
 
-	// Fill the part of resumeAhead that released events and the throttle will not take.
-	taken := max(e.lastDueAt.Sub(now), e.throttle.wait(now))
-	free := max(resumeAhead-taken, 0)
+	// Fill the part of resumeAhead that released events will not take.
 	gap := e.sendGap(now)
+	taken := max(e.lastDueAt.Sub(now), 0)
+	events = int(max(resumeAhead-taken, 0) / gap)
 
-	events = min(int(free/gap), resumeBatch)
+	// A throttled endpoint cannot count on those events, because a relay without its pacing lease defers any that it claims.
+	if e.throttle.Active() {
+		events = e.throttle.freeStarts(gap, now)
+	}
+
+	events = min(events, resumeBatch)
 	e.mayOvertake = min(e.mayOvertake+events, int(resumeAhead/gap))
 	return events, false
 }

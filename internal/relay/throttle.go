@@ -73,6 +73,15 @@ func (t *throttle) takeStart(now time.Time) time.Duration {
 	return wait
 }
 
+// freeStarts returns how many starts are free within paceAhead, if they are gap apart.
+func (t *throttle) freeStarts(gap time.Duration, now time.Time) int {
+	left := paceAhead - t.wait(now)
+	if left < 0 {
+		return 0
+	}
+	return 1 + int(left/gap)
+}
+
 // room limits a claim of n events to those that can start within paceAhead. starting events are claimed, but have no start yet.
 // If it allows none, again is when to check next.
 func (t *throttle) room(n, starting int, now time.Time) (allowed int, again time.Time) {
@@ -86,7 +95,7 @@ func (t *throttle) room(n, starting int, now time.Time) (allowed int, again time
 		return 0, now.Add(wait - paceAhead/2)
 	}
 
-	starts := 1 + int((paceAhead-wait)/t.Gap())
+	starts := t.freeStarts(t.Gap(), now)
 	if starts <= starting {
 		return 0, now.Add(paceAhead / 4)
 	}

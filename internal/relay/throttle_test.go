@@ -57,7 +57,12 @@ type fleet struct {
 	random     *rand.Rand
 	relays     []*fleetRelay
 
-	claimTime time.Duration // a claim takes between one and two times as long
+	busy bool // the events of other endpoints make every relay claim all the time
+
+	// Each of these steps takes between one and two times as long.
+	claimTime    time.Duration
+	requestTime  time.Duration // until the receiver's limiter
+	responseTime time.Duration
 
 	backlog     []*Event // the due events
 	leaseHolder *fleetRelay
@@ -78,6 +83,8 @@ type fleetRelay struct {
 func newFleet(style claimStyle, relays int, accepts limiter, retryAfter time.Duration) *fleet {
 	f := &fleet{style: style, accepts: accepts, retryAfter: retryAfter, random: rand.New(rand.NewPCG(1, 2))}
 	f.claimTime = 5 * time.Millisecond
+	f.requestTime = 3 * time.Millisecond
+	f.responseTime = 10 * time.Millisecond
 	f.began = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	f.now = f.began
 
@@ -106,7 +113,7 @@ func (f *fleet) after(d time.Duration, do func()) {
 
 // poll models the claimer's poll and resumeLoop.
 func (f *fleet) poll(r *fleetRelay) {
-	f.after(resumeInterval, func() { f.poll(r) })
+	f.in(resumeInterval, func() { f.after(2*f.claimTime, func() { f.poll(r) }) })
 	if len(f.deferred) == 0 {
 		r.ep.markCaughtUp()
 	} else {
@@ -117,6 +124,14 @@ func (f *fleet) poll(r *fleetRelay) {
 			f.backlog = append(f.backlog, e)
 		}
 		f.deferred = f.deferred[n:]
+	}
+	f.claim(r)
+}
+
+// offer tells the relay that released an event that it is due. A busy peer may claim it first.
+func (f *fleet) offer(r *fleetRelay) {
+	if f.busy {
+		f.claim(f.relays[f.random.IntN(len(f.relays))])
 	}
 	f.claim(r)
 }
@@ -183,7 +198,7 @@ func (f *fleet) release(r *fleetRelay, e *Event, wait time.Duration) {
 	f.in(wait+time.Millisecond, func() {
 		e.Due.At = f.now
 		f.backlog = append(f.backlog, e)
-		f.claim(r)
+		f.offer(r)
 	})
 }
 
@@ -202,10 +217,10 @@ func (f *fleet) request(r *fleetRelay, e *Event) {
 		return
 	}
 
-	f.after(3*time.Millisecond, func() {
+	f.after(f.requestTime, func() {
 		f.requests++
 		accepted := f.accepts(f.now)
-		f.after(10*time.Millisecond, func() {
+		f.after(f.responseTime, func() {
 			end()
 			f.conclude(r, e, accepted)
 			f.startSends(r)
@@ -268,6 +283,32 @@ func TestBacklogIsSentAtTheReceiversRate(t *testing.T) {
 					require.Less(t, f.requests, 900, about)
 				}
 			}
+		}
+	}
+}
+
+// A receiver without a burst refuses any request that follows another too closely, so each disturbance costs a part of its rate.
+func TestReceiverWithoutABurstGetsItsBacklogDespiteDisturbances(t *testing.T) {
+	t.Parallel()
+	tests := map[string]struct {
+		style   claimStyle
+		relays  int
+		disturb func(f *fleet)
+	}{
+		"jitter":         {byLane, 2, func(f *fleet) { f.requestTime = 20 * time.Millisecond }},
+		"slow responses": {afterClaim, 2, func(f *fleet) { f.responseTime = 200 * time.Millisecond }},
+		"busy peers":     {afterClaim, 5, func(f *fleet) { f.busy = true }},
+	}
+
+	for name, test := range tests {
+		for seed := range uint64(10) {
+			f := newFleet(test.style, test.relays, tokenBucket(20, 1), 0)
+			*f.random = *rand.New(rand.NewPCG(seed, 0))
+			test.disturb(f)
+			f.add(600)
+			f.runFor(45 * time.Second)
+
+			require.Equal(t, 600, f.published, "%s, seed %d", name, seed)
 		}
 	}
 }

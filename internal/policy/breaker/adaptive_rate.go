@@ -13,6 +13,8 @@ type AdaptiveRate struct {
 	secondStart time.Time // start of the current second
 	previous    responses
 	current     responses
+
+	noneAccepted bool // Refuse has set the limit, and no call has been accepted
 }
 
 type responses struct{ accepted, refused int }
@@ -22,6 +24,9 @@ const (
 	increaseFraction = 0.04 // per second, of the rate after the last decrease
 	minRate          = 0.1
 	restartRate      = 2
+	// firstRate is the least that Accept and Refuse begin with once a call is accepted. A receiver without a burst accepts only one of
+	// many simultaneous calls, whatever its limit. From a rate of 1, one collision with another caller would end the doubling too early.
+	firstRate = 10
 	// Refusals of less than one call in fewRefused are ignored, because greylisting causes them at any rate.
 	fewRefused = 8
 	// accelerateAfter is about two cycles without a refusal, which suggests that capacity has become free.
@@ -44,13 +49,17 @@ func (r *AdaptiveRate) Gap() time.Duration {
 
 // Accept records an accepted call. Accept and Refuse are for a caller that reports every call, also while there is no limit.
 func (r *AdaptiveRate) Accept(now time.Time) {
-	if r.Active() {
-		r.recordAccepted(now)
+	if !r.Active() {
+		r.advance(now)
+		r.current.accepted++
 		return
 	}
 
-	r.advance(now)
-	r.current.accepted++
+	if r.noneAccepted {
+		r.noneAccepted = false
+		r.setRate(max(r.rate, firstRate), now)
+	}
+	r.recordAccepted(now)
 }
 
 // Refuse records a refused call, which may set or lower the limit.
@@ -61,7 +70,15 @@ func (r *AdaptiveRate) Refuse(now time.Time) {
 	}
 
 	r.advance(now)
-	r.beginLimiting(max(r.previous.accepted, r.current.accepted), now)
+	accepted := max(r.previous.accepted, r.current.accepted)
+	if !r.beginLimiting(accepted, now) {
+		return
+	}
+
+	r.noneAccepted = accepted == 0
+	if accepted > 0 {
+		r.setRate(max(r.rate, firstRate), now)
+	}
 }
 
 // Restart searches for the limit again. While every call was refused, the rate fell far below the real limit.
