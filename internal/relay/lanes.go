@@ -119,6 +119,8 @@ func (ls *lanes) add(found []store.DueEndpoint, since time.Time) {
 		ls.byID = make(map[string]*lane)
 	}
 
+	slices.SortFunc(found, func(a, b store.DueEndpoint) int { return a.Due.Compare(b.Due) })
+
 	start := store.Cursor{At: since}
 	for _, endpoint := range found {
 		l := ls.byID[endpoint.ID]
@@ -176,9 +178,9 @@ func (c *claimer) planLanes(room claimRoom, now time.Time) claimPlan {
 	}
 
 	if len(left) > 0 {
-		grants, again := c.relay.inFlight.grantsLeft(now)
-		c.roomAlarm.Set(again)
-		plan.grant(left, grants, free-plan.slots())
+		reserve := c.relay.inFlight.reserve(now)
+		c.roomAlarm.Set(reserve.growsAt)
+		plan.grant(left, reserve, free-plan.slots())
 		c.lanes.grantAt = now.Add(time.Duration(len(c.lanes.queue)) * grantPausePerLane)
 	}
 	return plan

@@ -11,21 +11,26 @@ import (
 // Silent endpoints keep their slots and memory until the timeout, and a relay cannot tell in advance which are silent. Suppose that
 // 2,000 of them each have a delivery of 250 kB:
 //
-//  1. The lanes take the shared part of the relay in turn. That is half of the memory and three quarters of the slots.
+//  1. The lanes take the shared part of the relay in turn, in the order in which they fell due.
 //  2. The rest is the reserve. Every reserveWindow, it grants only as much as it can keep granting until the first sends time out.
 //     A send that ends returns its grant at once.
-//  3. The reserve serves the newest lane first. Another tenant's delivery therefore waits for one window, and not for the 2,000.
+//  3. The reserve serves lanes in the same order, so a delivery from just before the 2,000 waits for at most one window.
+//  4. A send that outlasts its window makes every lane that was waiting with it suspect. The reserve serves those last, and the newest
+//     first. A delivery from just after the 2,000 therefore waits for at most two windows.
+//
+// A delivery in their midst looks like one of them. It can wait for a timeout, unless its endpoint has been responding.
 //
 // Endpoints that have been responding have a grant of their own, so they do not wait for the others' window. Small bodies need only
 // a slot, because the slots bound their memory.
 
 const (
-	reserveWindow = 500 * time.Millisecond
+	reserveWindow = 400 * time.Millisecond
 
-	// Each grant lasts for 64 windows, or 32 s, if all of its sends hang. A grant's last body may exceed grantBytes.
-	grantsInReserve = 64
+	// Each grant lasts for 80 windows, or 32 s, if all of its sends hang. A grant's last body may exceed grantBytes,
+	// and have 256 KiB.
+	grantsInReserve = 80
 	grantBytes      = 128 << 10
-	reservedBytes   = maxBodyBytes / 2
+	reservedBytes   = 2 * grantsInReserve * (256 << 10)
 
 	// maxClaimBytes keeps a claim short, because the next endpoint waits for it.
 	maxClaimBytes = 8 << 20
@@ -68,6 +73,7 @@ type candidate struct {
 	large      int // the size of its largest known body, or 0 if that is small
 	responsive bool
 	silent     bool // its last send failed slowly
+	suspect    bool // it was waiting when the reserve last served an unknown endpoint whose send still hangs
 }
 
 // A claimPlan divides a claim among lanes.
@@ -100,8 +106,11 @@ func (p *claimPlan) share(candidates []candidate, shared budget) (left []candida
 }
 
 // grant serves candidates from the reserve, with up to free slots in all.
-func (p *claimPlan) grant(candidates []candidate, grants [grantKinds]budget, free int) {
+func (p *claimPlan) grant(candidates []candidate, reserve reserve, free int) {
 	p.grants = make(map[string]grantKind)
+	for i := range candidates {
+		candidates[i].suspect = !candidates[i].lane.openedAt.After(reserve.hungAt)
+	}
 	slices.SortFunc(candidates, reserveOrder)
 
 	for _, c := range candidates {
@@ -112,7 +121,7 @@ func (p *claimPlan) grant(candidates []candidate, grants [grantKinds]budget, fre
 		}
 
 		// A lane with a backlog leaves half of the grant to the next.
-		grant := &grants[kind]
+		grant := &reserve.grants[kind]
 		c.part.Limit = min(c.part.Limit, (grant.slots+1)/2, free)
 		if c.part.Limit <= 0 || (c.large > 0 && grant.bytes <= 0) {
 			continue
@@ -128,15 +137,23 @@ func (p *claimPlan) grant(candidates []candidate, grants [grantKinds]budget, fre
 	}
 }
 
-// reserveOrder puts silent endpoints last, and busy ones before those. Otherwise, the newest lane is first.
+// reserveOrder puts silent endpoints last, busy ones before those, and suspect ones before those.
 func reserveOrder(a, b candidate) int {
-	switch {
-	case a.silent && !b.silent:
-		return 1
-	case b.silent && !a.silent:
-		return -1
+	byDueTime := a.lane.Due.Compare(b.lane.Due)
+	if a.suspect {
+		byDueTime = -byDueTime
 	}
-	return cmp.Or(cmp.Compare(a.part.Held, b.part.Held), b.lane.openedAt.Compare(a.lane.openedAt), b.lane.Due.Compare(a.lane.Due))
+	return cmp.Or(falseFirst(a.silent, b.silent), cmp.Compare(a.part.Held, b.part.Held), falseFirst(a.suspect, b.suspect), byDueTime)
+}
+
+func falseFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
 }
 
 func (p *claimPlan) add(part store.DeliveryLane) {
@@ -152,22 +169,35 @@ func (p *claimPlan) slots() int {
 	return n
 }
 
-// grantsLeft returns what the sends of the last reserveWindow have left of each grant. again is when the first of them stops counting.
-func (f *inFlight) grantsLeft(now time.Time) (grants [grantKinds]budget, again time.Time) {
-	whole := budget{slots: max(reservedSlots(f.size)/grantsInReserve, 1), bytes: grantBytes}
-	grants[responsiveGrant] = whole
-	grants[otherGrant] = whole
+// reserve is the state of the reserve before a claim.
+type reserve struct {
+	grants  [grantKinds]budget // what the sends of the last reserveWindow have left
+	growsAt time.Time          // when the first of those stops counting
+	hungAt  time.Time          // the latest claim for an unknown endpoint that has outlasted its window, by the database's clock
+}
 
-	granted := f.pick(func(e *Event) bool { return e.grant != noGrant && now.Sub(e.arrivedAt) < reserveWindow })
-	for _, e := range granted {
-		grants[e.grant].slots--
-		if e.size > smallBody(f.size) {
-			grants[e.grant].bytes -= e.size
+func (f *inFlight) reserve(now time.Time) reserve {
+	var r reserve
+	whole := budget{slots: max(reservedSlots(f.size)/grantsInReserve, 1), bytes: grantBytes}
+	r.grants[responsiveGrant] = whole
+	r.grants[otherGrant] = whole
+
+	for _, e := range f.pick(func(e *Event) bool { return e.grant != noGrant }) {
+		end := e.arrivedAt.Add(reserveWindow)
+		if !now.Before(end) {
+			if e.grant == otherGrant {
+				r.hungAt = later(r.hungAt, e.ClaimedAt)
+			}
+			continue
 		}
 
-		if end := e.arrivedAt.Add(reserveWindow); again.IsZero() || end.Before(again) {
-			again = end
+		r.grants[e.grant].slots--
+		if e.size > smallBody(f.size) {
+			r.grants[e.grant].bytes -= e.size
+		}
+		if r.growsAt.IsZero() || end.Before(r.growsAt) {
+			r.growsAt = end
 		}
 	}
-	return grants, again
+	return r
 }

@@ -49,6 +49,7 @@ func (c *crowd) tick() {
 	for _, part := range plan.parts {
 		size := claimer.lanes.byID[part.Endpoint].Size
 		e := &Event{size: size, arrivedAt: c.now, grant: plan.grants[part.Endpoint]}
+		e.ClaimedAt = c.now
 		events = append(events, e)
 		c.sentAt[part.Endpoint] = c.now
 		delete(claimer.lanes.byID, part.Endpoint)
@@ -88,6 +89,36 @@ func TestSilentEndpointsDoNotDelayAnotherTenant(t *testing.T) {
 		}
 
 		require.LessOrEqual(t, c.maxHeld, maxBodyBytes, "%+v", test)
+	}
+}
+
+// The relay has used none of the endpoints, and one search finds the other tenant's delivery together with a crowd.
+func TestDeliveryBesideANewCrowdWaitsLessThanASecond(t *testing.T) {
+	t.Parallel()
+	const large = 250_000
+	for _, earlier := range []int{0, 300, 2000} {
+		for _, offset := range []time.Duration{-time.Millisecond, time.Millisecond} {
+			c := newCrowd()
+			for i := range earlier {
+				c.arrive(fmt.Sprint("earlier", i), large)
+			}
+			c.runFor(3 * time.Second)
+
+			found := []store.DueEndpoint{{ID: "other", Due: c.now.Add(offset), Size: large}}
+			for i := range 600 {
+				found = append(found, store.DueEndpoint{ID: fmt.Sprint(i), Due: c.now, Size: large})
+			}
+			found[0], found[400] = found[400], found[0] // a search returns them in any order
+
+			c.runFor(10 * time.Millisecond)
+			for i := range found {
+				found[i].FoundAt = c.now
+			}
+			c.relay.claimer.lanes.add(found, time.Time{})
+			c.runFor(900 * time.Millisecond)
+
+			require.Contains(t, c.sentAt, "other", "%d earlier endpoints, due %v after the crowd", earlier, offset)
+		}
 	}
 }
 
@@ -135,6 +166,6 @@ func TestResponsiveEndpointDoesNotWaitForTheGrantOfOthers(t *testing.T) {
 
 	var plan claimPlan
 	grants := [grantKinds]budget{responsiveGrant: {slots: 7, bytes: grantBytes}, otherGrant: {slots: 6, bytes: -1}}
-	plan.grant([]candidate{of("unknown", false), of("known", true)}, grants, 500)
+	plan.grant([]candidate{of("unknown", false), of("known", true)}, reserve{grants: grants}, 500)
 	require.Equal(t, []store.DeliveryLane{{Endpoint: "known", Limit: 4, Bytes: grantBytes}}, plan.parts)
 }

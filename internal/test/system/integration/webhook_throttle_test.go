@@ -40,6 +40,7 @@ func TestDeliverysFirst429sUseNoAttempt(t *testing.T) {
 	h.exec(`update @tenant_endpoints set paced_until = now()`)
 	before := len(h.received("crm"))
 	w = h.worker()
+	h.skipLastThrottleDelay("@webhook_deliveries")
 	require.Equal(t, 1, h.awaitLog(notifyq.WebhookParked, 1)[0].Failures)
 	require.NoError(t, w.stop())
 	require.Len(t, h.received("crm"), before+2)
@@ -57,6 +58,7 @@ func TestOperatorsEventsFirst429sUseNoAttempt(t *testing.T) {
 
 	publisher := newOperatorsWebhook(t, h.url+"/own", 1)
 	w := h.worker(func(c *notifyq.WorkerConfig) { c.Publisher = publisher })
+	h.skipLastThrottleDelay("@outbox_events")
 	require.Eventually(t, func() bool { return h.count("@outbox_events where parked_reason = 'exhausted'") == 1 }, patience, poll)
 	require.Eventually(t, func() bool { return h.count("@webhook_endpoints where paced_until is not null") == 1 }, patience, poll)
 	require.NoError(t, w.stop())
@@ -65,6 +67,13 @@ func TestOperatorsEventsFirst429sUseNoAttempt(t *testing.T) {
 	_, err := h.client.RedriveEvents(t.Context(), notifyq.RedriveEventsParams{Endpoint: "default"})
 	require.NoError(t, err)
 	require.Equal(t, 1, h.count("@outbox_events where throttle_count is null and parked_at is null"))
+}
+
+// skipLastThrottleDelay ends the backoff after an event's twentieth 429, which is up to a minute.
+func (h *hookFixture) skipLastThrottleDelay(table string) {
+	h.t.Helper()
+	require.Eventually(h.t, func() bool { return h.count(table+" where throttle_count = 20") == 1 }, patience, poll)
+	h.exec(`update ` + table + ` set next_attempt_at = now() where claim_token is null and parked_at is null`)
 }
 
 func newOperatorsWebhook(t *testing.T, url string, maxAttempts int) *webhook.Publisher {
@@ -135,6 +144,8 @@ func TestSystemManySilentEndpointsWithLargeBodiesDoNotBlockAnotherTenant(t *test
 	t.Parallel()
 	h := newBacklogFixture(t)
 	large := `{"a":"` + strings.Repeat("x", 250_000) + `"}`
+	h.create("globex", "early", invoicePaid)
+	h.burst("globex", 1, large)
 	for i := range 300 {
 		h.create(fmt.Sprint("t", i), "hang", invoicePaid)
 		h.burst(fmt.Sprint("t", i), 1, large)
@@ -142,7 +153,8 @@ func TestSystemManySilentEndpointsWithLargeBodiesDoNotBlockAnotherTenant(t *test
 	h.create("acme", "crm", invoicePaid)
 
 	w := h.worker()
-	h.awaitRequests("hang", 135) // more than the shared memory holds
+	h.awaitRequests("hang", 105) // more than the shared memory holds
+	require.Len(t, h.received("early"), 1, "it fell due before the others")
 	for i, data := range []string{large, "{}", large} {
 		h.sendWebhook("acme", paid(data))
 		h.awaitRequests("crm", i+1)
