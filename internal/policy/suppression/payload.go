@@ -24,13 +24,19 @@ func MayHaveAddresses(payload []byte) bool {
 	for {
 		before, after, found := bytes.Cut(rest, []byte(`"`))
 		if !found {
-			return bytes.Contains(payload, []byte(`\u006`)) || bytes.Contains(payload, []byte(`\u007`)) || bytes.Contains(payload, []byte(`\u0043`))
+			return false
 		}
-		if bytes.EqualFold(before[max(len(before)-2, 0):], []byte("cc")) || bytes.HasSuffix(before, []byte("subscription")) {
+
+		endsName := bytes.HasPrefix(bytes.TrimLeft(after, " \t\r\n"), []byte(":"))
+		if endsName && mayNameAddresses(before) {
 			return true
 		}
 		rest = after
 	}
+}
+
+func mayNameAddresses(name []byte) bool {
+	return bytes.EqualFold(name[max(len(name)-2, 0):], []byte("cc")) || string(name) == "subscription" || bytes.Contains(name, []byte(`\u00`))
 }
 
 // isReadable spares most payloads the parser. Prepare may have produced anything, so a payload need not be valid.

@@ -46,6 +46,27 @@ func TestHasCCRequiresAMailbox(t *testing.T) {
 	}
 }
 
+func FuzzMayHaveAddressesMissesNoMember(f *testing.F) {
+	for payload := range withAndWithout {
+		f.Add([]byte(payload))
+	}
+	f.Add([]byte("{\"subscripti\\u006fn\"\r\n\t:{}}"))
+	f.Add([]byte(`{"a":"\"","subscription":{}}`))
+
+	f.Fuzz(func(t *testing.T, payload []byte) {
+		var members map[string]json.RawMessage
+		if json.Unmarshal(payload, &members) != nil {
+			return
+		}
+
+		for name := range members {
+			if name == "subscription" || copyKind(name) != "" {
+				require.True(t, MayHaveAddresses(payload))
+			}
+		}
+	})
+}
+
 func FuzzWithoutCopies(f *testing.F) {
 	for payload := range withAndWithout {
 		f.Add([]byte(payload))
