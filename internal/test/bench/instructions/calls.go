@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"testing/fstest"
 	"time"
 
 	"github.com/google/uuid"
@@ -13,6 +14,8 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/templates"
+	"github.com/notifyq/notifyq/users"
 )
 
 // call is one kind of write.
@@ -37,6 +40,7 @@ type app struct {
 	counted *pgxpool.Pool // has one connection
 	other   *pgxpool.Pool
 	client  *notifyq.Client
+	people  *users.Client
 	store   *store.Store
 	serial  int
 }
@@ -59,8 +63,36 @@ func openApp(ctx context.Context, url string) (*app, error) {
 
 	var clientConfig notifyq.ClientConfig
 	timing.SetMargins(&clientConfig, timing.Margins{Timeout: time.Minute})
-	a.client, err = notifyq.NewClient(a.other, clientConfig)
-	return a, err
+
+	set, err := templates.New(templates.Config{FS: fstest.MapFS{
+		"orders/email.tmpl": {Data: []byte(`{{define "subject"}}Your order{{end}}{{define "text"}}You paid {{.Data.total}}.{{end}}`)},
+		"orders/inbox.tmpl": {Data: []byte(`{{define "title"}}Your order{{end}}{{define "body"}}You paid {{.Data.total}}.{{end}}`)},
+	}})
+	if err != nil {
+		return nil, err
+	}
+	set.Attach(&clientConfig)
+
+	if a.client, err = notifyq.NewClient(a.other, clientConfig); err != nil {
+		return nil, err
+	}
+	return a, a.openUsers(ctx, set)
+}
+
+// openUsers stores a tenant's user, and a category with a mail and an inbox item.
+func (a *app) openUsers(ctx context.Context, set *templates.Set) error {
+	root, err := users.New(a.other, a.client, users.Config{URL: "https://example.test", Templates: set})
+	if err != nil {
+		return err
+	}
+
+	via := []users.Via{{Channel: notifyq.ChannelEmail}, {Channel: users.Inbox}}
+	if err := root.SetCategory(ctx, "orders", users.Category{Via: via}); err != nil {
+		return err
+	}
+
+	a.people = root.ForTenant("acme")
+	return a.people.Put(ctx, users.User{ID: "ann", Addresses: map[notifyq.Channel]string{notifyq.ChannelEmail: "ann@example.test"}})
 }
 
 func (a *app) close() {
@@ -74,6 +106,7 @@ func (a *app) calls() []call {
 		{name: "ScheduleTx", runs: 100, do: a.order(a.scheduleOne)},
 		{name: "ScheduleManyTx of 100", runs: 3, do: a.order(a.schedule(100))},
 		{name: "ScheduleManyTx of 1000", runs: 1, do: a.order(a.schedule(1000))},
+		{name: "Notify", runs: 50, do: a.order(a.notify)},
 		{name: "PublishTx", runs: 100, do: a.order(a.publishOne)},
 		{name: "PublishManyTx of 100", runs: 3, do: a.order(a.publish(100))},
 		{name: "PublishManyTx of 1000", runs: 1, do: a.order(a.publish(1000))},
@@ -149,6 +182,17 @@ func (a *app) schedule(count int) write {
 		_, err := a.client.ScheduleManyTx(ctx, tx, several(count, a.notification))
 		return err
 	}
+}
+
+func (a *app) notify(ctx context.Context, tx pgx.Tx) error {
+	a.serial++
+	_, err := a.people.In(tx).Notify(ctx, users.Notice{
+		Key:      fmt.Sprint("order-", a.serial),
+		Category: "orders",
+		To:       []string{"ann"},
+		Data:     []byte(`{"total":1999}`),
+	})
+	return err
 }
 
 func (a *app) publishOne(ctx context.Context, tx pgx.Tx) error {
