@@ -103,6 +103,24 @@ begin
     end;
 end $$;
 
+create or replace function {{.Schema}}.address_keys(tenant text, addresses jsonb) returns text[]
+    language plpgsql immutable parallel safe set search_path = pg_catalog, pg_temp set standard_conforming_strings = on
+as $$
+declare
+    keys text[] := '{}';
+    address text collate "C";
+begin
+    for i in 0 .. jsonb_array_length(addresses) - 1 loop
+        address := replace(normalize(addresses ->> i), chr(304), 'i'); -- Go lowercases U+0130 to i
+        address := regexp_replace(lower(address), '^.*<|mailto:|xn--([a-z0-9-]*-)?[a-z0-9]*', '\1', 'g');
+        address := right(regexp_replace(address, '[^a-z0-9]+', '', 'g'), 100);
+        if address is not null then
+            keys := keys || (tenant || ' ' || coalesce(substring(address, '[0-9]{6}$'), address));
+        end if;
+    end loop;
+    return keys;
+end $$;
+
 -- Hashes of stored API keys.
 CREATE TABLE api_keys (
     hash        bytea NOT NULL,
@@ -379,6 +397,8 @@ CREATE TABLE notice_requests (
     CONSTRAINT notice_requests_end CHECK ((outcome IS NULL) = (ended_at IS NULL)),
     CONSTRAINT notice_requests_outcome CHECK (outcome = ANY (ARRAY['refused'::text, 'unreached'::text]))
 ) WITH (autovacuum_vacuum_scale_factor=0, autovacuum_vacuum_threshold=2000);
+CREATE INDEX notice_requests_addresses ON notice_requests USING gin (address_keys(tenant, jsonb_path_query_array(COALESCE(new_users, '[]'::jsonb), '$[*]."addresses".*'::jsonpath))) WITH (fastupdate=off) WHERE COALESCE(new_users, '[]'::jsonb) <> '[]'::jsonb;
+CREATE INDEX notice_requests_any_opt_out ON notice_requests (created_at) WHERE jsonb_path_match(new_users, '($[*]."preferences"[*]."enabled" == false)'::jsonpath);
 CREATE INDEX notice_requests_due ON notice_requests (priority, tenant, next_attempt_at) WHERE ended_at IS NULL AND NOT postponed;
 CREATE INDEX notice_requests_ended ON notice_requests (ended_at) WHERE ended_at IS NOT NULL;
 CREATE INDEX notice_requests_group ON notice_requests (group_name, tenant, created_at) WHERE group_name IS NOT NULL;
@@ -3465,6 +3485,52 @@ begin
                  where u.value ->> 'id' = any(ids)
                    and not exists (select from {{.Schema}}.tenant_purges t where t.tenant = r.tenant and t.started_at >= r.created_at offset 0)
                  group by 1, 2, 3, 4) o);
+end $$;
+
+create or replace function {{.Schema}}.find_opting_out_users(tenants text[], addresses text[])
+    returns table (of_tenant text, ids text[], requests uuid[])
+    language plpgsql stable set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = on set jit = off
+    set enable_indexscan = off set enable_sort = off set enable_hashagg = on set plan_cache_mode = force_generic_plan
+as $$
+declare
+    wanted text[];
+    keys text[];
+begin
+    for of_tenant, wanted in select x.tenant, array_agg(x.address) from unnest(tenants, addresses) x (tenant, address) group by x.tenant loop
+        continue when not exists (
+            select from {{.Schema}}.notice_requests r
+             where array[r.tenant] && array[of_tenant] and coalesce(r.new_users, '[]') @> '[{"preferences": [{"enabled": false}]}]');
+
+        keys := {{.Schema}}.address_keys(of_tenant, to_jsonb(wanted));
+        ids := array(
+            select u.id from (select k.tenant, k.ref from {{.Schema}}.user_contacts k where k.canonical = any(wanted) offset 0) k,
+                   lateral (select u.id from {{.Schema}}.users u where u.ref = k.ref offset 0) u
+             where k.tenant = of_tenant
+             union
+            select u.value ->> 'id'
+              from (select r.new_users from {{.Schema}}.notice_requests r
+                     where {{.Schema}}.address_keys(r.tenant, jsonb_path_query_array(coalesce(r.new_users, '[]'), '$[*].addresses.*')) && keys
+                       and coalesce(r.new_users, '[]') <> '[]'
+                     group by r.new_users) r,
+                   jsonb_array_elements(r.new_users) u
+             where {{.Schema}}.address_keys(of_tenant, jsonb_path_query_array(u.value, '$.addresses.*')) && keys);
+        continue when ids = '{}';
+
+        ids := array(select jsonb_path_query(nullif({{.Schema}}.find_waiting_opt_outs(array[of_tenant], ids), '')::jsonb, '$[*].user') #>> '{}');
+        continue when ids = '{}';
+
+        -- If all of a user's requests have ended, her opt-outs are stored or she stays unknown.
+        select array_agg(distinct u.id) filter (where r.waits), array_agg(distinct r.id) into ids, requests
+          from (select max(r.id::text collate "C")::uuid as id, r.new_users, bool_or(r.ended_at is null) as waits
+                  from {{.Schema}}.notice_requests r
+                 where array[r.tenant] && array[of_tenant] and jsonb_path_query_array(r.new_users, '$[*].id') ?| ids and r.new_users is not null
+                 group by r.new_users) r,
+               jsonb_to_recordset(r.new_users) u (id text)
+         where u.id = any(ids);
+        if ids is not null then
+            return next;
+        end if;
+    end loop;
 end $$;
 
 create or replace function {{.Schema}}.try_send_webhook(tenant text, topic text, data text, id uuid default null)

@@ -127,6 +127,45 @@ func TestNotifyDoesNotReadSignUpsWithoutItsUsersOptOuts(t *testing.T) {
 	require.Less(t, pages(), 25, "analyzed")
 }
 
+func TestJobToAnAddressDoesNotReadOtherPeoplesSignUps(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	s := newGrowingSite(t, Via{Channel: Inbox})
+	exec := func(sql string, args ...any) {
+		_, err := s.db.Fixture(s.ctx, s.qualify(sql), args...)
+		require.NoError(t, err)
+	}
+	signUp := func(from, to int) {
+		exec(`
+insert into @notice_requests (id, created_at, next_attempt_at, priority, replaces, tenant, idempotency_key, category, template,
+                              user_ids, new_users, options)
+select gen_random_uuid(), now(), now(), 2, false, 'acme', i, 'news', 'news', '{}',
+       jsonb_build_array(jsonb_build_object('id', i::text, 'addresses', jsonb_build_object('EMAIL', format($3::text, i)),
+                                            'preferences', '[{"category": "news", "channel": "*", "enabled": false}]'::jsonb)), '{}'
+  from generate_series($1::int, $2::int) i`, from, to, "info@%s.example")
+	}
+	pages := func() int {
+		return s.pagesRead("@notice_requests", func(c *Client) {
+			const sql = `select f.of_tenant, f.ids, f.requests::text[] from @find_opting_out_users($1::text[], $2::text[]) f`
+			var ids []string
+			row := c.tx.QueryRow(s.ctx, c.qualify(sql), []string{"acme", "acme"}, []string{"info@1.example", "info@example.com"})
+			require.NoError(t, row.Scan(nil, &ids, nil))
+			require.Equal(t, []string{"1"}, ids)
+		})
+	}
+
+	// The connections cache the plans for a table that is nearly empty.
+	signUp(1, 1)
+	exec(`analyze @notice_requests`)
+	pages()
+
+	signUp(2, 10_000)
+	require.Less(t, pages(), 60, "analyzed when empty")
+
+	exec(`analyze @notice_requests`)
+	require.Less(t, pages(), 60, "analyzed")
+}
+
 func TestRepeatedSignUpIsReadOnce(t *testing.T) {
 	t.Parallel()
 	s := newGrowingSite(t, Via{Channel: Inbox})

@@ -1,7 +1,8 @@
 package users
 
 // A stored user's sign-up may have an opt-out, and requests have no order. So a notice and a delivery also read the opt-outs that
-// still wait, and decide as if a worker had imported them. They write and lock nothing for that.
+// still wait, and decide as if a worker had imported them. They write and lock nothing for that. For a job that names only
+// an address, the suppression check reads them; see store.Store.SignUpOptOuts.
 //
 // The opt-outs are read before the preferences. A worker that imports one in between then cannot hide it.
 

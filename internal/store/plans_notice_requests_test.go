@@ -48,11 +48,12 @@ select `+planID+`, now(), now() + interval '1 h', i % 4 > 0, 'x', case when i % 
 		"addresses":      {sql: sql(tenantRequestedAddressesSQL), args: []any{"t5", nil}, reads: []string{"notice_requests_new_users"}, pages: 20},
 		"opting out": {
 			sql:   sql(tenantOptingOutUsersSQL),
-			args:  []any{"t5", ""},
+			args:  []any{"t5", nil},
 			reads: []string{"notice_requests_new_users", "tenant_purges_pkey", "tenant_limits_pkey", "users_pkey", "user_categories_pkey", "user_contacts_pkey", "user_contacts_address", "user_preferences_pkey"},
 			pages: 20,
 		},
-		"erase address": {sql: sql(eraseRequestedAddressSQL), args: []any{pgUUID(anID), "EMAIL", "b"}, reads: []string{byID}, pages: 10},
+		"declared channels": {sql: sql(declaredChannelsSQL), reads: []string{"user_categories_pkey"}, pages: 10},
+		"erase address":     {sql: sql(eraseRequestedAddressSQL), args: []any{pgUUID(anID), "EMAIL", "b"}, reads: []string{byID}, pages: 10},
 	}
 
 	counted := []string{"user_contacts_address", "users_ref", "user_categories_pkey", "groups_pkey"}

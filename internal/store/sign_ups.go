@@ -1,16 +1,24 @@
 package store
 
-// This file reads the opt-outs of waiting sign-ups for an erasure or a purge, which may run without package users.
+// This file reads the opt-outs of waiting sign-ups for an erasure, a purge, or a job that names only an address. Those may run
+// without package users.
 
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/wire/spelling"
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // OutranksUntilSQL is the time of the last sign-up that must leave the row p of user_preferences as it is, or null. The user's own
@@ -37,19 +45,54 @@ type OptingOutUser struct {
 	OptOuts []SignUpOptOut
 
 	// Addresses are those that a stored user's opt-outs cover, or else those of her sign-ups.
-	Addresses []struct{ Channel, Address string }
+	Addresses []SignUpAddress
 
+	ref        uuid.UUID // made up if she is not stored
 	outranking []outrankingChoice
+}
+
+// SignUpAddress is an address or a device of an OptingOutUser. Unless she is stored, it is spelled as in the request.
+type SignUpAddress struct {
+	Channel string
+	Address string
+	Device  bool
 }
 
 type outrankingChoice struct {
 	Category string
 	Channel  string
 	Until    time.Time
+	OptIn    bool // she has chosen it herself
 }
 
-// Outranked reports whether a stored choice keeps optOut from applying to a channel.
-func (u *OptingOutUser) Outranked(optOut SignUpOptOut, channel string) bool {
+// Entries returns what the opt-outs will stand for at one of her addresses once they are stored. It mirrors optOutsTemplate. a must be
+// canonical, and known has the correct spellings of channels.
+func (u *OptingOutUser) Entries(a SignUpAddress, known []string) []Suppression {
+	known = slices.Concat(known, []string{a.Channel})
+
+	var entries []Suppression
+	for _, optOut := range u.OptOuts {
+		covered := optOut.isWholeCategory() || Covers(spelling.Word(optOut.Channel, known), a.Channel)
+		if !covered || u.outranked(optOut, a.Channel) {
+			continue
+		}
+
+		entries = append(entries, Suppression{
+			Address:  a.Address,
+			Tenant:   u.Tenant,
+			Channel:  a.Channel,
+			Category: optOut.StoredCategory(),
+			Reason:   notifyqtype.SuppressionUnsubscribe,
+			Provider: FromPreference,
+			Owner:    u.ref,
+			Except:   u.optIns(a.Channel),
+		})
+	}
+	return entries
+}
+
+// outranked reports whether a stored choice keeps optOut from applying to a channel.
+func (u *OptingOutUser) outranked(optOut SignUpOptOut, channel string) bool {
 	category := optOut.StoredCategory()
 	for _, ch := range u.outranking {
 		if ch.Category == category && Covers(ch.Channel, channel) && !ch.Until.Before(optOut.WrittenAt) {
@@ -58,6 +101,19 @@ func (u *OptingOutUser) Outranked(optOut SignUpOptOut, channel string) bool {
 	}
 	return false
 }
+
+// optIns returns the categories that she has turned on for a channel.
+func (u *OptingOutUser) optIns(channel string) []string {
+	var categories []string
+	for _, ch := range u.outranking {
+		if ch.OptIn && ch.Category != "" && Covers(ch.Channel, channel) {
+			categories = append(categories, ch.Category)
+		}
+	}
+	return categories
+}
+
+func (o SignUpOptOut) isWholeCategory() bool { return o.Channel == "*" && o.Category != "*" }
 
 // StoredCategory returns the category as preferences and suppressions have it.
 func (o SignUpOptOut) StoredCategory() string {
@@ -71,7 +127,7 @@ var (
 	optingOutUsersSQL       = registerOptingOutUsers(allSignUpsSQL(`$1::text is null`))
 	tenantOptingOutUsersSQL = registerOptingOutUsers(allSignUpsSQL(`r.tenant = $1::text`))
 	optingOutUserSQL        = registerOptingOutUsers(`
-select r.* from unnest($3::uuid[]) x (id),
+select r.* from unnest($3::text[]::uuid[]) x (id),
        lateral (select r.tenant, r.created_at, r.new_users from @notice_requests r where r.id = x.id offset 0) r
  where r.tenant = $1::text`)
 )
@@ -88,7 +144,7 @@ select r.id from @notice_requests r
 // All entries of a user are read, because one may have the opt-out and another the address.
 func registerOptingOutUsers(signUps string) statement {
 	return register(`
-select e.tenant, e.id,
+select e.tenant, e.id, u.ref,
        (select jsonb_agg(o.value || jsonb_build_object('writtenAt', x.value -> 'at'))
           from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> array['entry', 'preferences'], 'null')) o
          where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
@@ -97,17 +153,18 @@ select e.tenant, e.id,
             then (select jsonb_agg(jsonb_build_object('channel', a.key, 'address', a.value))
                     from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> array['entry', 'addresses'], 'null')) a
                    where a.value <> '')
-            else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address))
-                    from @user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and ` + isCoveredContactSQL + `)
+            else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address, 'device', k.device))
+                    from @user_contacts k where k.tenant = e.tenant and k.ref = u.ref and ` + isCoveredContactSQL + `)
        end::text,
-       (select jsonb_agg(jsonb_build_object('category', p.category, 'channel', p.channel, 'until', w.until))
+       (select jsonb_agg(jsonb_build_object('category', p.category, 'channel', p.channel, 'until', w.until,
+                                            'optIn', p.enabled and p.changed_at > 'epoch'))
           from @user_preferences p, lateral (select ` + OutranksUntilSQL + `) w (until)
          where p.tenant = e.tenant and p.ref = u.ref and w.until is not null)::text
   from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(jsonb_build_object('entry', d.entry, 'at', d.at)) as entries
           from (select r.tenant, u.value as entry, max(r.created_at) as at
                   from (` + signUps + ` offset 0) r,
                        jsonb_array_elements(r.new_users) u
-                 where $2::text in ('', u.value ->> 'id')
+                 where $2::text[] is null or u.value ->> 'id' = any($2::text[])
                  group by r.tenant, u.value) d
          where not exists (select from @tenant_purges p where p.tenant = d.tenant and p.started_at >= d.at offset 0)
          group by 1, 2
@@ -128,7 +185,12 @@ func (s *Store) OptingOutUsers(ctx context.Context, q Querier, tenant *string, u
 		find = tenantOptingOutUsersSQL
 	}
 
-	args := []any{tenant, user}
+	var ids []string
+	if user != "" {
+		ids = []string{user}
+	}
+
+	args := []any{tenant, ids}
 	if tenant != nil && user != "" {
 		signUps, err := s.findRequestIDs(ctx, q, signUpsOfUserSQL, *tenant, user)
 		if err != nil {
@@ -136,7 +198,7 @@ func (s *Store) OptingOutUsers(ctx context.Context, q Querier, tenant *string, u
 		}
 
 		find = optingOutUserSQL
-		args = append(args, uuids(signUps))
+		args = append(args, uuid.UUIDs(signUps).Strings())
 	}
 
 	var found []OptingOutUser
@@ -146,9 +208,16 @@ func (s *Store) OptingOutUsers(ctx context.Context, q Querier, tenant *string, u
 
 func scanOptingOutUser(row pgx.CollectableRow) (OptingOutUser, error) {
 	var u OptingOutUser
+	var ref pgtype.UUID
 	var optOuts, addresses, outranking pgtype.Text
-	if err := row.Scan(&u.Tenant, &u.ID, &optOuts, &addresses, &outranking); err != nil {
+	if err := row.Scan(&u.Tenant, &u.ID, &ref, &optOuts, &addresses, &outranking); err != nil {
 		return OptingOutUser{}, err
+	}
+
+	u.ref = ref.Bytes
+	if !ref.Valid {
+		sum := sha256.Sum256([]byte(u.Tenant + "\n" + u.ID))
+		copy(u.ref[:], sum[:])
 	}
 
 	err := cmp.Or(
@@ -157,4 +226,73 @@ func scanOptingOutUser(row pgx.CollectableRow) (OptingOutUser, error) {
 		json.Unmarshal([]byte(cmp.Or(outranking.String, "[]")), &u.outranking),
 	)
 	return u, err
+}
+
+var (
+	findOptingOutUsersSQL = register(`select f.of_tenant, f.ids, f.requests::text[] from @find_opting_out_users($1::text[], $2::text[]) f`)
+
+	declaredChannelsSQL = register(`
+select lower(c.name collate "C"), x.channel
+  from (select * from @user_categories c order by c.name offset 0) c, jsonb_path_query(c.definition, '$.Via[*]') v,
+       unnest(array[v ->> 'Channel', v ->> 'Fallback']) x (channel)
+ where x.channel <> ''`)
+)
+
+// SignUpOptOuts returns the entries that waiting opt-outs stand for, like UserOptOuts. tenants has the tenant of each canonical
+// address. The result may include other addresses. It takes a second round trip only if the first has found a user.
+func (s *Store) SignUpOptOuts(
+	ctx context.Context, pool *pgxpool.Pool, tenants, addresses []string, canonical func(channel, address string) string,
+) ([]Suppression, error) {
+	var owners []OptingOutUser
+	addOwners := func(rows pgx.Rows) (err error) {
+		owners, err = pgx.AppendRows(owners, rows, scanOptingOutUser)
+		return err
+	}
+	readOfTenant := func(row pgx.CollectableRow) (Stmt, error) {
+		var tenant string
+		var ids, requests []string
+		err := row.Scan(&tenant, &ids, &requests)
+		return Stmt{SQL: s.sql(optingOutUserSQL), Args: []any{tenant, ids, requests}, Collect: addOwners}, err
+	}
+
+	reads, err := collectWithForcedPlan(ctx, s, pool, s.sql(findOptingOutUsersSQL), []any{tenants, addresses}, readOfTenant)
+	if err != nil {
+		return nil, err
+	}
+	if len(reads) == 0 {
+		return nil, nil
+	}
+
+	var declared []declaredChannel
+	reads = append(reads, Stmt{SQL: s.sql(declaredChannelsSQL), Collect: collectInto(&declared, pgx.RowToStructByPos[declaredChannel])})
+	if err := s.QueryAll(ctx, pool, reads...); err != nil {
+		return nil, err
+	}
+
+	known := []string{string(notifyqtype.ChannelEmail), string(notifyqtype.ChannelSMS), string(notifyqtype.ChannelPush)}
+	for _, d := range declared {
+		known = append(known, d.Channel)
+	}
+
+	var entries []Suppression
+	for _, owner := range owners {
+		owner.OptOuts = slices.DeleteFunc(owner.OptOuts, func(o SignUpOptOut) bool { return !o.isValid(declared, known) })
+		for _, a := range owner.Addresses {
+			a.Channel = spelling.Word(a.Channel, known)
+			a.Address = canonical(a.Channel, a.Address)
+			entries = append(entries, owner.Entries(a, known)...)
+		}
+	}
+	return entries, nil
+}
+
+type declaredChannel struct{ Category, Channel string }
+
+// isValid reports whether a worker will accept the opt-out's channel. It mirrors changeTarget in package users.
+func (o SignUpOptOut) isValid(declared []declaredChannel, known []string) bool {
+	channel := spelling.Word(o.Channel, known)
+	if o.Category == "*" {
+		return slices.ContainsFunc(declared, func(d declaredChannel) bool { return Covers(channel, d.Channel) })
+	}
+	return o.isWholeCategory() || slices.Contains(declared, declaredChannel{o.StoredCategory(), channel})
 }

@@ -824,7 +824,9 @@ select statement_timestamp(), (select nullif(0
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)), (select true from pg_advisory_xact_lock(hashtextextended('"notifyq". reports', 0)) where $1);
 
@@ -1353,7 +1355,9 @@ with due as materialized (
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
@@ -1427,7 +1431,9 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
@@ -1818,7 +1824,9 @@ with due as materialized (
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
@@ -1899,7 +1907,9 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
@@ -1977,7 +1987,9 @@ with due as materialized (
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
@@ -2058,7 +2070,9 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
@@ -2144,7 +2158,9 @@ with due as materialized (
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
@@ -2218,7 +2234,9 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
@@ -2610,6 +2628,12 @@ select id, case when (select row_security_active('"notifyq".notifications') or r
                  or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
                  or row_security_active('"notifyq".category_usage')) then 'wait' else 'lost' end, statement_timestamp() + interval '10 seconds', false
   from fallbacks where lost;
+
+-- name: store.declaredChannelsSQL
+select lower(c.name collate "C"), x.channel
+  from (select * from "notifyq".user_categories c order by c.name offset 0) c, jsonb_path_query(c.definition, '$.Via[*]') v,
+       unnest(array[v ->> 'Channel', v ->> 'Fallback']) x (channel)
+ where x.channel <> '';
 
 -- name: store.deferSQL
 with back as (
@@ -4645,6 +4669,9 @@ select w.id, p.id, '', w.tenant, w.channel, '', false
  cross join lateral (select w.id, w.tenant, w.channel from "notifyq".job_owners w
                       where w.provider_id_hash = sha256(convert_to(p.id, 'UTF8')) offset 0) w;
 
+-- name: store.findOptingOutUsersSQL
+select f.of_tenant, f.ids, f.requests::text[] from "notifyq".find_opting_out_users($1::text[], $2::text[]) f;
+
 -- name: store.findRequestsOfAll
 select r.id from "notifyq".notice_requests r
  where $1::text is null and coalesce(r.created_at < $2::timestamptz, true)
@@ -5497,7 +5524,9 @@ with clock as materialized (
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules
 ), queued as (
@@ -5550,7 +5579,9 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules
 ), queued_rows (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until, first_attempt_at, subqueue) as materialized (
@@ -7324,7 +7355,7 @@ case when p.whole then p.at is not null and not exists (
 ) e order by e.changed_at desc, e.id desc limit $8::bigint;
 
 -- name: store.optingOutUserSQL
-select e.tenant, e.id,
+select e.tenant, e.id, u.ref,
        (select jsonb_agg(o.value || jsonb_build_object('writtenAt', x.value -> 'at'))
           from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> array['entry', 'preferences'], 'null')) o
          where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
@@ -7333,12 +7364,13 @@ select e.tenant, e.id,
             then (select jsonb_agg(jsonb_build_object('channel', a.key, 'address', a.value))
                     from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> array['entry', 'addresses'], 'null')) a
                    where a.value <> '')
-            else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address))
-                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (
+            else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address, 'device', k.device))
+                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and (k.removed_at is null or not k.device and not exists (
                select from "notifyq".user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)))
        end::text,
-       (select jsonb_agg(jsonb_build_object('category', p.category, 'channel', p.channel, 'until', w.until))
+       (select jsonb_agg(jsonb_build_object('category', p.category, 'channel', p.channel, 'until', w.until,
+                                            'optIn', p.enabled and p.changed_at > 'epoch'))
           from "notifyq".user_preferences p, lateral (select 
 case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
      when ((p.reset_at >= p.changed_at) is true) then coalesce(nullif(greatest(p.source_at, p.changed_at), 'epoch'), timestamptz '9999-12-31Z') end) w (until)
@@ -7346,11 +7378,11 @@ case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
   from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(jsonb_build_object('entry', d.entry, 'at', d.at)) as entries
           from (select r.tenant, u.value as entry, max(r.created_at) as at
                   from (
-select r.* from unnest($3::uuid[]) x (id),
+select r.* from unnest($3::text[]::uuid[]) x (id),
        lateral (select r.tenant, r.created_at, r.new_users from "notifyq".notice_requests r where r.id = x.id offset 0) r
  where r.tenant = $1::text offset 0) r,
                        jsonb_array_elements(r.new_users) u
-                 where $2::text in ('', u.value ->> 'id')
+                 where $2::text[] is null or u.value ->> 'id' = any($2::text[])
                  group by r.tenant, u.value) d
          where not exists (select from "notifyq".tenant_purges p where p.tenant = d.tenant and p.started_at >= d.at offset 0)
          group by 1, 2
@@ -7359,7 +7391,7 @@ select r.* from unnest($3::uuid[]) x (id),
  where not exists (select from "notifyq".tenant_limits l where l.tenant = e.tenant and num_nonnulls(l.moved_at) = 1 offset 0);
 
 -- name: store.optingOutUsersSQL
-select e.tenant, e.id,
+select e.tenant, e.id, u.ref,
        (select jsonb_agg(o.value || jsonb_build_object('writtenAt', x.value -> 'at'))
           from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> array['entry', 'preferences'], 'null')) o
          where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
@@ -7368,12 +7400,13 @@ select e.tenant, e.id,
             then (select jsonb_agg(jsonb_build_object('channel', a.key, 'address', a.value))
                     from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> array['entry', 'addresses'], 'null')) a
                    where a.value <> '')
-            else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address))
-                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (
+            else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address, 'device', k.device))
+                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and (k.removed_at is null or not k.device and not exists (
                select from "notifyq".user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)))
        end::text,
-       (select jsonb_agg(jsonb_build_object('category', p.category, 'channel', p.channel, 'until', w.until))
+       (select jsonb_agg(jsonb_build_object('category', p.category, 'channel', p.channel, 'until', w.until,
+                                            'optIn', p.enabled and p.changed_at > 'epoch'))
           from "notifyq".user_preferences p, lateral (select 
 case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
      when ((p.reset_at >= p.changed_at) is true) then coalesce(nullif(greatest(p.source_at, p.changed_at), 'epoch'), timestamptz '9999-12-31Z') end) w (until)
@@ -7383,7 +7416,7 @@ case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
                   from (select r.tenant, r.created_at, r.new_users from "notifyq".notice_requests r
                          where $1::text is null and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
                        jsonb_array_elements(r.new_users) u
-                 where $2::text in ('', u.value ->> 'id')
+                 where $2::text[] is null or u.value ->> 'id' = any($2::text[])
                  group by r.tenant, u.value) d
          where not exists (select from "notifyq".tenant_purges p where p.tenant = d.tenant and p.started_at >= d.at offset 0)
          group by 1, 2
@@ -8463,7 +8496,9 @@ select coalesce((select nullif(0
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)), 0);
 
@@ -11608,7 +11643,7 @@ select l.tenant, l.rate, coalesce(l.budgets, l.quotas)::text, l.backlog,
        l.options::text from "notifyq".tenant_limits l where l.tenant = any($1::text[]);
 
 -- name: store.tenantOptingOutUsersSQL
-select e.tenant, e.id,
+select e.tenant, e.id, u.ref,
        (select jsonb_agg(o.value || jsonb_build_object('writtenAt', x.value -> 'at'))
           from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> array['entry', 'preferences'], 'null')) o
          where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
@@ -11617,12 +11652,13 @@ select e.tenant, e.id,
             then (select jsonb_agg(jsonb_build_object('channel', a.key, 'address', a.value))
                     from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> array['entry', 'addresses'], 'null')) a
                    where a.value <> '')
-            else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address))
-                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (
+            else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address, 'device', k.device))
+                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and (k.removed_at is null or not k.device and not exists (
                select from "notifyq".user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)))
        end::text,
-       (select jsonb_agg(jsonb_build_object('category', p.category, 'channel', p.channel, 'until', w.until))
+       (select jsonb_agg(jsonb_build_object('category', p.category, 'channel', p.channel, 'until', w.until,
+                                            'optIn', p.enabled and p.changed_at > 'epoch'))
           from "notifyq".user_preferences p, lateral (select 
 case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
      when ((p.reset_at >= p.changed_at) is true) then coalesce(nullif(greatest(p.source_at, p.changed_at), 'epoch'), timestamptz '9999-12-31Z') end) w (until)
@@ -11632,7 +11668,7 @@ case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
                   from (select r.tenant, r.created_at, r.new_users from "notifyq".notice_requests r
                          where r.tenant = $1::text and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
                        jsonb_array_elements(r.new_users) u
-                 where $2::text in ('', u.value ->> 'id')
+                 where $2::text[] is null or u.value ->> 'id' = any($2::text[])
                  group by r.tenant, u.value) d
          where not exists (select from "notifyq".tenant_purges p where p.tenant = d.tenant and p.started_at >= d.at offset 0)
          group by 1, 2

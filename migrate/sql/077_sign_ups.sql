@@ -100,6 +100,101 @@ begin
                  group by 1, 2, 3, 4) o);
 end $$;
 
+---- step: create address_keys() ----
+-- Returns a search key for each address in a JSON array. The spellings of an address share a key, but so may other addresses, so the
+-- caller compares what it finds. A key has the ASCII letters and digits, which Punycode keeps. A phone number's has only the last six
+-- digits, which its national form has too.
+--
+-- The index notice_requests_addresses stores the results, so rebuild it after a change.
+create or replace function {{.Schema}}.address_keys(tenant text, addresses jsonb) returns text[]
+    language plpgsql immutable parallel safe set search_path = pg_catalog, pg_temp set standard_conforming_strings = on
+as $$
+declare
+    keys text[] := '{}';
+    address text collate "C";
+begin
+    for i in 0 .. jsonb_array_length(addresses) - 1 loop
+        address := replace(normalize(addresses ->> i), chr(304), 'i'); -- Go lowercases U+0130 to i
+        address := regexp_replace(lower(address), '^.*<|mailto:|xn--([a-z0-9-]*-)?[a-z0-9]*', '\1', 'g');
+        address := right(regexp_replace(address, '[^a-z0-9]+', '', 'g'), 100);
+        if address is not null then
+            keys := keys || (tenant || ' ' || coalesce(substring(address, '[0-9]{6}$'), address));
+        end if;
+    end loop;
+    return keys;
+end $$;
+
+---- step: grant address_keys() ----
+-- An index runs it with the writer's privileges, and it reads no table.
+do $$
+declare grantee text;
+begin
+    for grantee in select case a.grantee when 0 then 'public' else a.grantee::regrole::text end from pg_class c, aclexplode(c.relacl) a
+                    where c.oid = '{{.Schema}}.notice_requests'::regclass and a.grantee <> c.relowner loop
+        execute format('grant execute on function {{.Schema}}.address_keys(text, jsonb) to %s', grantee);
+    end loop;
+end $$;
+
+---- step: index the addresses of sign-ups ----
+create index concurrently if not exists notice_requests_addresses on {{.Schema}}.notice_requests
+    using gin ({{.Schema}}.address_keys(tenant, jsonb_path_query_array(coalesce(new_users, '[]'), '$[*].addresses.*')))
+    with (fastupdate = off) where coalesce(new_users, '[]') <> '[]';
+
+---- step: index whether any sign-up has an opt-out ----
+-- Every claim asks that. Unlike a GIN index, a B-tree can stop at its first entry.
+create index concurrently if not exists notice_requests_any_opt_out on {{.Schema}}.notice_requests (created_at)
+    where jsonb_path_match(new_users, '$[*].preferences[*].enabled == false');
+
+---- step: create find_opting_out_users() ----
+-- Finds the users who may have one of the canonical addresses, and whose opt-out waits in a sign-up. tenants has each address's
+-- tenant. It also returns their requests, because one may have the opt-out and another the address. Of requests with the same users, it
+-- returns the newest. The comment of find_waiting_opt_outs() applies here too.
+create or replace function {{.Schema}}.find_opting_out_users(tenants text[], addresses text[])
+    returns table (of_tenant text, ids text[], requests uuid[])
+    language plpgsql stable set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = on set jit = off
+    set enable_indexscan = off set enable_sort = off set enable_hashagg = on set plan_cache_mode = force_generic_plan
+as $$
+declare
+    wanted text[];
+    keys text[];
+begin
+    for of_tenant, wanted in select x.tenant, array_agg(x.address) from unnest(tenants, addresses) x (tenant, address) group by x.tenant loop
+        continue when not exists (
+            select from {{.Schema}}.notice_requests r
+             where array[r.tenant] && array[of_tenant] and coalesce(r.new_users, '[]') @> '[{"preferences": [{"enabled": false}]}]');
+
+        keys := {{.Schema}}.address_keys(of_tenant, to_jsonb(wanted));
+        ids := array(
+            select u.id from (select k.tenant, k.ref from {{.Schema}}.user_contacts k where k.canonical = any(wanted) offset 0) k,
+                   lateral (select u.id from {{.Schema}}.users u where u.ref = k.ref offset 0) u
+             where k.tenant = of_tenant
+             union
+            select u.value ->> 'id'
+              from (select r.new_users from {{.Schema}}.notice_requests r
+                     where {{.Schema}}.address_keys(r.tenant, jsonb_path_query_array(coalesce(r.new_users, '[]'), '$[*].addresses.*')) && keys
+                       and coalesce(r.new_users, '[]') <> '[]'
+                     group by r.new_users) r,
+                   jsonb_array_elements(r.new_users) u
+             where {{.Schema}}.address_keys(of_tenant, jsonb_path_query_array(u.value, '$.addresses.*')) && keys);
+        continue when ids = '{}';
+
+        ids := array(select jsonb_path_query(nullif({{.Schema}}.find_waiting_opt_outs(array[of_tenant], ids), '')::jsonb, '$[*].user') #>> '{}');
+        continue when ids = '{}';
+
+        -- If all of a user's requests have ended, her opt-outs are stored or she stays unknown.
+        select array_agg(distinct u.id) filter (where r.waits), array_agg(distinct r.id) into ids, requests
+          from (select max(r.id::text collate "C")::uuid as id, r.new_users, bool_or(r.ended_at is null) as waits
+                  from {{.Schema}}.notice_requests r
+                 where array[r.tenant] && array[of_tenant] and jsonb_path_query_array(r.new_users, '$[*].id') ?| ids and r.new_users is not null
+                 group by r.new_users) r,
+               jsonb_to_recordset(r.new_users) u (id text)
+         where u.id = any(ids);
+        if ids is not null then
+            return next;
+        end if;
+    end loop;
+end $$;
+
 ---- step: grant the functions ----
 -- They have their caller's privileges, and every role that reads users calls them.
 do $$
@@ -109,11 +204,16 @@ begin
                     where c.oid = '{{.Schema}}.users'::regclass and a.privilege_type = 'SELECT' and a.grantee <> c.relowner loop
         execute format('grant execute on function {{.Schema}}.find_sign_ups(text, text[], boolean) to %s', grantee);
         execute format('grant execute on function {{.Schema}}.find_waiting_opt_outs(text[], text[]) to %s', grantee);
+        execute format('grant execute on function {{.Schema}}.find_opting_out_users(text[], text[]) to %s', grantee);
     end loop;
 end $$;
 
 ---- create above / drop below ----
 
+drop function {{.Schema}}.find_opting_out_users(text[], text[]);
+drop index {{.Schema}}.notice_requests_any_opt_out;
+drop index {{.Schema}}.notice_requests_addresses;
+drop function {{.Schema}}.address_keys(text, jsonb);
 drop function {{.Schema}}.find_waiting_opt_outs(text[], text[]);
 drop index {{.Schema}}.notice_requests_opt_outs;
 drop function {{.Schema}}.find_sign_ups(text, text[], boolean);

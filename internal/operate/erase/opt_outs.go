@@ -46,7 +46,7 @@ func KeepOptOuts(ctx context.Context, c *action.Client, tx store.Querier, select
 	var entries []store.Suppression
 	for _, owner := range owners {
 		for _, a := range owner.Addresses {
-			if selected.matches == nil || selected.matches(a.Address) {
+			if !a.Device && (selected.matches == nil || selected.matches(a.Address)) {
 				entries = append(entries, optOutsOf(c, &owner, spelling.Word(a.Channel, known), a.Address, known)...)
 			}
 		}
@@ -68,23 +68,5 @@ func optOutsOf(c *action.Client, owner *store.OptingOutUser, channel, text strin
 		return nil
 	}
 
-	var entries []store.Suppression
-	for _, optOut := range owner.OptOuts {
-		category := optOut.StoredCategory()
-		wholeCategory := optOut.Channel == "*" && category != ""
-		covered := wholeCategory || store.Covers(spelling.Word(optOut.Channel, slices.Concat(known, []string{channel})), channel)
-		if !covered || owner.Outranked(optOut, channel) {
-			continue
-		}
-
-		entries = append(entries, store.Suppression{
-			Address:  c.SuppressionAddress(typed, text),
-			Tenant:   owner.Tenant,
-			Channel:  channel,
-			Category: category,
-			Reason:   notifyqtype.SuppressionUnsubscribe,
-			Provider: store.FromPreference,
-		})
-	}
-	return entries
+	return owner.Entries(store.SignUpAddress{Channel: channel, Address: c.SuppressionAddress(typed, text)}, known)
 }

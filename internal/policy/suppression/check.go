@@ -9,6 +9,7 @@
 package suppression
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -128,14 +129,23 @@ func (c Check) StopFallbacks(ctx context.Context, primaries []*presend.Job) ([]b
 func (c Check) lookUp(ctx context.Context, jobs []*presend.Job) (batchLookup, error) {
 	found := c.collectAddresses(jobs)
 
-	var err error
+	// These come first, so that a worker or an erasure that stores one meanwhile cannot hide it.
+	waiting, err := c.signUpOptOuts(ctx, &found, jobs)
+	if err != nil {
+		return batchLookup{}, err
+	}
+
 	found.entries, err = c.Store.SuppressionsOf(ctx, c.Pool, found.addresses)
 	if err != nil {
 		return batchLookup{}, err
 	}
-	if err := c.addUserOptOuts(ctx, &found, jobs); err != nil {
+
+	stored, err := c.userOptOuts(ctx, &found, jobs)
+	if err != nil {
 		return batchLookup{}, err
 	}
+
+	found.add(append(stored, waiting...))
 	if len(found.entries) == 0 {
 		return found, nil
 	}
@@ -227,33 +237,39 @@ func (c Check) appendForms(forms []string, channel, address string) []string {
 	return forms
 }
 
-// addUserOptOuts adds users' opt-outs for the addresses that a job names without their user.
-func (c Check) addUserOptOuts(ctx context.Context, found *batchLookup, jobs []*presend.Job) error {
+// userOptOuts returns users' opt-outs for the addresses that a job names without their user.
+func (c Check) userOptOuts(ctx context.Context, found *batchLookup, jobs []*presend.Job) ([]store.Suppression, error) {
 	var filter store.SuppressionFilter
 	for i, j := range jobs {
-		if !j.Rules.Has(store.RuleOptOuts) {
+		if j.Rules.Has(store.RuleOptOuts) {
+			filter.Addresses = append(filter.Addresses, found.withoutUser(i, j)...)
+		}
+	}
+	return c.Store.UserOptOuts(ctx, c.Pool, filter)
+}
+
+// signUpOptOuts is userOptOuts for the opt-outs that still wait in requests of notify_json.
+func (c Check) signUpOptOuts(ctx context.Context, found *batchLookup, jobs []*presend.Job) ([]store.Suppression, error) {
+	var tenants, addresses []string
+	for i, j := range jobs {
+		if !j.Rules.Has(store.RuleSignUpOptOuts) {
 			continue
 		}
 
-		if j.User == "" {
-			filter.Addresses = append(filter.Addresses, found.recipientOf(i)...)
+		for _, address := range found.withoutUser(i, j) {
+			tenants = append(tenants, j.Tenant)
+			addresses = append(addresses, address)
 		}
-		filter.Addresses = append(filter.Addresses, found.copiesOf(i)...)
 	}
 
-	derived, err := c.Store.UserOptOuts(ctx, c.Pool, filter)
-	if err != nil {
-		return err
+	if addresses == nil {
+		return nil, nil
 	}
 
-	if found.entries == nil && len(derived) > 0 {
-		found.entries = map[string][]store.Suppression{}
-	}
-
-	for _, e := range derived {
-		found.entries[e.Address] = append(found.entries[e.Address], e)
-	}
-	return nil
+	return c.Store.SignUpOptOuts(ctx, c.Pool, tenants, addresses, func(channel, address string) string {
+		number, _ := c.International(channel, address) // a panic must not delay other people's jobs
+		return cmp.Or(number, c.Canonical(channel, address))
+	})
 }
 
 // dropCopies changes the payload of this attempt only. The warning has no address, because erasure could not find it.
@@ -287,6 +303,24 @@ func (l *batchLookup) copiesOf(i int) []string { return l.addresses[l.spans[i].c
 // addressesOf returns all of the ith job's addresses.
 func (l *batchLookup) addressesOf(i int) []string {
 	return l.addresses[l.spans[i].start:l.spans[i].end]
+}
+
+// withoutUser returns the addresses that j, the ith job, names without their user.
+func (l *batchLookup) withoutUser(i int, j *presend.Job) []string {
+	if j.User == "" {
+		return l.addressesOf(i)
+	}
+	return l.copiesOf(i)
+}
+
+func (l *batchLookup) add(entries []store.Suppression) {
+	if l.entries == nil && len(entries) > 0 {
+		l.entries = map[string][]store.Suppression{}
+	}
+
+	for _, e := range entries {
+		l.entries[e.Address] = append(l.entries[e.Address], e)
+	}
 }
 
 // blockage is why a job must not be sent. The zero value lets it pass.

@@ -150,6 +150,8 @@ func ServiceFunctions() []string {
 		"check_new_users(jsonb)",
 		"find_sign_ups(text, text[], boolean)",
 		"find_waiting_opt_outs(text[], text[])",
+		"find_opting_out_users(text[], text[])",
+		"address_keys(text, jsonb)",
 		"text_rule(text, integer, boolean)",
 		"measure_json(jsonb, integer)",
 	}

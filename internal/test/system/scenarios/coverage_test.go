@@ -87,6 +87,7 @@ var situations = map[string]func(*job) bool{
 	"a retraction overtakes a request":            nil,
 	"an erasure overtakes a request":              nil,
 	"a job meets a waiting sign-up":               nil,
+	"a job by address meets a waiting opt-out":    nil,
 	"a notice meets a waiting sign-up":            nil,
 	"a preference meets a waiting sign-up":        nil,
 

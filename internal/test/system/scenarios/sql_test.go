@@ -94,7 +94,7 @@ func (g *generator) addSignUp() {
 	to := g.pick(people...)
 	category := settings(g.script).category(g.pick(categories...))
 	notice := fmt.Sprintf("tenant=%s category=%s users=%s", u.tenant, category.text("category"), u.id)
-	steps = append(steps, newStep("notify key=signup0 %s sql new-users=%s", notice, to))
+	signUp := newStep("notify key=signup0 %s sql new-users=%s", notice, to)
 
 	next := []string{
 		fmt.Sprintf("send key=signup2 %v to=%s channel=%s template\nrun", u, to, g.pick("EMAIL", "SMS")),
@@ -102,9 +102,19 @@ func (g *generator) addSignUp() {
 		g.prefer(newStep("%v %v", category, u), g.pick("", "", "on")),
 		g.pick(g.put(u), fmt.Sprintf("device %v to=%s", u, to), fmt.Sprintf("mute %v channel=%s", u, category.text("channel"))),
 	}
+
+	var later script
 	for _, i := range g.Perm(len(next))[:2] {
-		steps = append(steps, parseScript(next[i])...)
+		later = append(later, parseScript(next[i])...)
 	}
+
+	if g.IntN(2) == 0 { // she opts out, and a job names only her address
+		channel := category.text("channel")
+		signUp = newStep("%v opt-out=%s", signUp, channel)
+		job := newStep("send key=signup1 tenant=%s category=%s to=%s channel=%s", u.tenant, category.text("category"), to, channel)
+		later = slices.Insert(later, 0, job, newStep("run"))
+	}
+	steps = slices.Concat(steps, script{signUp}, later)
 
 	for i, s := range slices.Backward(g.script) {
 		if s.verb == "advance" { // no worker runs then
@@ -120,6 +130,7 @@ type sqlRequest struct {
 	options  step // the step that sends or repeats it
 	notice   users.Notice
 	newUsers []string
+	optsOut  []string // those of newUsers who turn off the notice's category on the channel opt-out
 	stored   bool
 	versions int // how often its group had been replaced when it was stored
 
@@ -167,7 +178,11 @@ func (q *sqlRequest) body() map[string]any {
 	newUsers := []map[string]any{}
 	for _, id := range q.newUsers {
 		u := storedUser(q.newUser(id))
-		newUsers = append(newUsers, map[string]any{"id": id, "locale": u.Locale, "timeZone": u.TimeZone, "addresses": u.Addresses})
+		entry := map[string]any{"id": id, "locale": u.Locale, "timeZone": u.TimeZone, "addresses": u.Addresses}
+		if slices.Contains(q.optsOut, id) {
+			entry["preferences"] = []map[string]any{{"category": n.Category, "channel": q.options.text("opt-out"), "enabled": false}}
+		}
+		newUsers = append(newUsers, entry)
 	}
 
 	body["newUsers"] = newUsers
@@ -211,6 +226,13 @@ func (r *runner) noteNewUsers(ctx context.Context, q *sqlRequest) {
 		r.keepSharedOptOuts(ctx, s)
 		r.noteUser(ctx, s)
 		r.reach("a request stores a new user")
+
+		name := q.notice.Category
+		channel := q.options.text("opt-out")
+		if now := r.current(); slices.Contains(channelsOf(now.category(name)), channel) && !now.essentialCategory(name) {
+			q.optsOut = append(q.optsOut, id)
+			r.note(ctx, "prefer %v category=%s channel=%s", userOf(s), name, channel)
+		}
 	}
 }
 
@@ -246,7 +268,7 @@ func (q *sqlRequest) mayPass(s step) bool {
 	case "notify":
 		return !s.has("sql")
 	case "send":
-		return s.has("user")
+		return s.has("user") || q.optsOut != nil
 	case "run":
 		return q.postponed
 	case "purge":
@@ -298,6 +320,10 @@ var firstMeetings = map[string]string{
 }
 
 func (r *runner) noteFirstMeeting(ctx context.Context, q *sqlRequest, s step) error {
+	if s.verb == "send" && !s.has("user") && s.text("to") == q.options.text("new-users") {
+		r.reach("a job by address meets a waiting opt-out")
+	}
+
 	id := cmp.Or(s.text("user"), s.text("users"))
 	if firstMeetings[s.verb] == "" || s.text("tenant") != q.text("tenant") || !slices.Contains(q.newUsers, id) {
 		return nil

@@ -1,0 +1,223 @@
+package users_test
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/users"
+)
+
+// An addressCase is a job that names no user, and whether an opt-out stops it. The defaults are news by email.
+type addressCase struct {
+	notifyq.Notification
+	stopped bool
+}
+
+func jobTo(recipient string, stopped bool) addressCase {
+	return addressCase{Notification: notifyq.Notification{Recipient: recipient}, stopped: stopped}
+}
+
+func (c addressCase) on(channel notifyq.Channel) addressCase {
+	c.Channel = channel
+	return c
+}
+
+func (c addressCase) about(category string) addressCase {
+	c.Category = category
+	return c
+}
+
+func (c addressCase) asLoginCode() addressCase {
+	c.Priority = notifyq.PriorityHigh
+	c.Sensitive = true
+	return c
+}
+
+// checkBeforeAndAfter sends the jobs while the requests wait, and again once a worker has applied them. Each job is sent alone,
+// so that no other job's lookup finds its opt-out.
+func (a *app) checkBeforeAndAfter(cases ...addressCase) {
+	a.t.Helper()
+	check := func(stage string) {
+		for i, c := range cases {
+			c.IdempotencyKey = fmt.Sprint(stage, i)
+			c.Channel = cmp.Or(c.Channel, email)
+			c.Category = cmp.Or(c.Category, "news")
+			c.Payload = []byte(`{"subject": "s", "text": "t"}`)
+			job, err := a.queue.Schedule(a.t.Context(), c.Notification)
+			require.NoError(a.t, err)
+
+			a.run(0)
+			want := notifyq.StatusSent
+			if c.stopped {
+				want = notifyq.StatusCancelled
+			}
+			assert.Equal(a.t, want, a.job(job.ID).Status, "%s: %s by %s to %s", stage, c.Category, c.Channel, c.Recipient)
+		}
+	}
+
+	a.withoutRequests(func() { check("waiting") })
+	a.run(0)
+	check("applied")
+}
+
+func TestWaitingOptOutStopsJobsToAStoredUsersAddresses(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: push})
+	a.put(person("ann", "past@example.com"), person("bea", "taken@example.com"))
+	a.put(person("ann", "ann@example.com", "+4917012345678"), person("bea", "bea@example.com"), person("cem", "taken@example.com"))
+	a.addDevice("ann", "token")
+	a.signUp(newUsers(entry("ann", "ignored@example.com", noNewsAtAll), entry("bea", "bea@example.com", noNews)))
+
+	a.checkBeforeAndAfter(
+		jobTo("ann@example.com", true),
+		jobTo("past@example.com", true),
+		jobTo("+4917012345678", true).on(sms),
+		jobTo("token", true).on(push),
+		jobTo("token", true).on("PUSH.web"),
+		jobTo("ann@example.com", false).about("offers"),
+		jobTo("ignored@example.com", false),
+		jobTo("taken@example.com", false),
+	)
+}
+
+func TestWaitingOptOutStopsJobsToANewUsersAddresses(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.signUp(newUsers(
+		entry("ann", `Ann Lee <Ann.Lee@Example.com>`, noNews),
+		entry("bea", "bea@Bücher.example", `{"category": "NEWS", "channel": "email", "enabled": false}`),
+		entry("cem", "ce\u0301m@xn--e1afmkfd.example", noNews),
+		entry("dan", "dan@example.com"),
+		entry("eve", "eve@example.com"),
+		`{"id": "fay", "addresses": {"sms": "0049 170 123-45 67", "EMAIL": null}, "preferences": [`+noNewsAtAll+`]}`,
+	))
+	a.signUp(newUsers(`{"id": "dan", "preferences": [` + noNews + `]}`))
+
+	a.checkBeforeAndAfter(
+		jobTo("ann.lee@example.com", true),
+		jobTo("annlee@example.com", false),
+		jobTo("bea@bücher.example", true),
+		jobTo("cém@пример.example", true),
+		jobTo("dan@example.com", true),
+		jobTo("eve@example.com", false),
+		jobTo("+491701234567", true).on(sms),
+		jobTo("+441701234567", false).on(sms),
+	)
+}
+
+func TestWaitingOptOutSparesWhatAStoredOneSpares(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	root := newApp(t, users.Via{Channel: email})
+	a := root.tenant("acme")
+	a.put(person("bea", "bea@example.com"), person("cem", "cem@example.com"))
+	a.prefer("bea", email, true)
+	a.prefer("cem", email, true)
+
+	a.signUp(inAcme, newUsers(
+		entry("ann", "ann@example.com", noMail),
+		entry("bea", "bea@example.com", noMail),
+		entry("cem", "cem@example.com", noNews),
+		entry("dan", "dan@example.com", noNews),
+	))
+	a.signUp(newUsers(entry("eve", "eve@example.com", noMail)))
+	a.signUp(inAcme, newUsers(`{"id": "fay", "addresses": {"SMS": "+491701234567"},
+		"preferences": [{"category": "news", "channel": "SMS", "enabled": false}]}`))
+	a.signUp(inAcme, newUsers(`{"id": "fay", "addresses": {"SMS": "+491701234567"}}`))
+
+	a.checkBeforeAndAfter(
+		jobTo("ann@example.com", true).about("offers"),
+		jobTo("ann@example.com", false).about("codes").asLoginCode(),
+		jobTo("dan@example.com", true).asLoginCode(),
+		jobTo("bea@example.com", false), // her own opt-in
+		jobTo("bea@example.com", true).about("offers"),
+		jobTo("cem@example.com", false),
+		jobTo("eve@example.com", false),       // another tenant's
+		jobTo("+491701234567", false).on(sms), // not a channel of the category
+	)
+}
+
+func TestOptOutOfARefusedSignUpWaitsWithAValidOne(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.signUp(newUsers(`{"id": "ann", "timeZone": "Mars", "addresses": {"EMAIL": "` + home + `"}, "preferences": [` + noNews + `]}`))
+	a.run(0)
+	require.Equal(t, []string{"address"}, a.reached(home), "she stays unknown")
+
+	a.signUp(newUsers(entry("ann", home)))
+	a.checkBeforeAndAfter(jobTo(home, true))
+}
+
+func TestWaitingOptOutDropsACopyButSparesAnotherUserOfTheAddress(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.put(person("bea", home))
+	a.signUp(newUsers(entry("ann", home, noNews)))
+
+	a.withoutRequests(func() {
+		require.Equal(t, []string{"bea"}, a.reached(home, "bea"))
+
+		a.mailTo("news", "cem@example.com", `{"subject": "s", "text": "t", "cc": ["`+home+`", "dan@example.com"]}`)
+		require.Len(t, a.run(0), 1)
+		payload := string(a.provider.Deliveries()[1].Payload)
+		require.NotContains(t, payload, home)
+		require.Contains(t, payload, "dan@example.com")
+	})
+}
+
+func TestWorkerWithoutUsersAppliesAWaitingOptOut(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.worker = notifyq.WorkerConfig{Schema: a.db.Schema, Providers: a.worker.Providers}
+	a.signUp(newUsers(entry("ann", home, noNews)))
+
+	a.withoutRequests(func() { require.Empty(t, a.reached(home)) })
+}
+
+func TestWaitingOptOutsOfSeveralTenantsApplyInOneBatch(t *testing.T) {
+	t.Parallel()
+	root := newApp(t, users.Via{Channel: email})
+	for _, tenant := range []string{"acme", "globex"} {
+		root.signUp(fmt.Sprintf(`"tenant": %q`, tenant), newUsers(entry("ann", home, noNews)))
+		root.tenant(tenant).mailTo("news", home, `{"subject": "s", "text": "t"}`)
+	}
+
+	root.withoutRequests(func() { require.Equal(t, []string{"address"}, root.reached(home)) })
+	require.Empty(t, root.provider.Deliveries()[0].Tenant)
+}
+
+func TestWaitingOptOutWithANationalNumberStopsAJobToTheInternationalOne(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: sms})
+	international := func(number string) (string, error) {
+		if rest, ok := strings.CutPrefix(number, "0"); ok {
+			return "+49" + rest, nil
+		}
+		return number, nil
+	}
+
+	var err error
+	a.queue, err = notifyq.NewClient(a.pool, dbtest.WithMargins(notifyq.ClientConfig{
+		Schema:     a.db.Schema,
+		Logger:     slog.New(slog.DiscardHandler),
+		Recipients: map[notifyq.Channel]func(string) (string, error){sms: international},
+	}))
+	require.NoError(t, err)
+	a.Client, err = users.New(a.pool, a.queue, users.Config{Templates: a.templates, URL: "https://example.com"})
+	require.NoError(t, err)
+	a.worker = notifyq.WorkerConfig{Schema: a.db.Schema, Providers: a.worker.Providers}
+	a.Attach(&a.worker)
+
+	a.signUp(newUsers(`{"id": "ann", "addresses": {"SMS": "0170 1234567"}, "preferences": [` + noNewsAtAll + `]}`))
+	a.checkBeforeAndAfter(jobTo("+491701234567", true).on(sms))
+}
