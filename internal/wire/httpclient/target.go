@@ -59,10 +59,13 @@ func (g Guard) Target(rawURL string) (target *url.URL, rule string) {
 		return nil, rule
 	}
 
-	u.RawPath = EncodeQuery(u.RawPath) // otherwise net/url would encode the decoded path, and %2F would become a slash
+	// If the raw path has any byte left to encode, net/url encodes the decoded path instead, and %2F becomes a slash.
+	u.RawPath = pathOnlyEscapes.Replace(EncodeQuery(u.RawPath))
 	u.RawQuery = EncodeQuery(u.RawQuery)
 	return u, ""
 }
+
+var pathOnlyEscapes = strings.NewReplacer(`\`, "%5C", "^", "%5E", "`", "%60", "{", "%7B", "|", "%7C", "}", "%7D")
 
 // Anywhere allows every address, for checks that do not know the operator's ranges.
 var Anywhere = Guard{Allow: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}}

@@ -14,6 +14,19 @@ func TestTargetEncodesOnlyWhatServersRefuseInAQuery(t *testing.T) {
 	require.Equal(t, `/a%2Fb/%C3%B6?shop=K%C3%B6ln&b[]=%22a%22+%2f&a`, target.RequestURI())
 }
 
+func TestTargetKeepsAnEncodedSlashBesideAnyCharacter(t *testing.T) {
+	t.Parallel()
+	for c := ' '; c <= '~'; c++ {
+		if c == '#' || c == '%' { // neither is valid there
+			continue
+		}
+
+		target, rule := Guard{}.Target("https://example.test/a%2Fb/" + string(c))
+		require.Empty(t, rule)
+		require.Contains(t, target.RequestURI(), "/a%2Fb/", "%q", c)
+	}
+}
+
 func FuzzEncodeQuery(f *testing.F) {
 	f.Add("shop=Köln&a=%20 <\xff")
 	f.Fuzz(func(t *testing.T, raw string) {
