@@ -18,7 +18,7 @@ import (
 //  4. A send that outlasts its window makes every lane that was waiting with it suspect. The reserve serves those last, and the newest
 //     first. A delivery from just after the 2,000 therefore waits for at most two windows.
 //
-// A delivery in their midst looks like one of them. It can wait for a timeout, unless its endpoint has been responding.
+// A delivery in their midst looks like one of them. It can wait for its turn, unless only its endpoint has been responding.
 //
 // Endpoints that have been responding have a grant of their own, so they do not wait for the others' window. Small bodies need only
 // a slot, because the slots bound their memory.
@@ -73,7 +73,14 @@ type candidate struct {
 	large      int // the size of its largest known body, or 0 if that is small
 	responsive bool
 	silent     bool // its last send failed slowly
-	suspect    bool // it was waiting when the reserve last served an unknown endpoint whose send still hangs
+	suspect    bool // it was waiting when its grant last served a send that still hangs
+}
+
+func (c *candidate) grantKind() grantKind {
+	if c.responsive {
+		return responsiveGrant
+	}
+	return otherGrant
 }
 
 // A claimPlan divides a claim among lanes.
@@ -108,15 +115,14 @@ func (p *claimPlan) share(candidates []candidate, shared budget) (left []candida
 // grant serves candidates from the reserve, with up to free slots in all.
 func (p *claimPlan) grant(candidates []candidate, reserve reserve, free int) {
 	p.grants = make(map[string]grantKind)
-	for i := range candidates {
-		candidates[i].suspect = !candidates[i].lane.openedAt.After(reserve.hungAt)
+	for i, c := range candidates {
+		candidates[i].suspect = !c.lane.openedAt.After(reserve.hungAt[c.grantKind()])
 	}
 	slices.SortFunc(candidates, reserveOrder)
 
 	for _, c := range candidates {
-		kind := responsiveGrant
-		if !c.responsive {
-			kind = otherGrant
+		kind := c.grantKind()
+		if kind == otherGrant {
 			c.part.Limit = min(c.part.Limit, 1-c.part.Held)
 		}
 
@@ -128,7 +134,9 @@ func (p *claimPlan) grant(candidates []candidate, reserve reserve, free int) {
 		}
 
 		c.part.Bytes = max(grant.bytes, 0)
-		grant.bytes -= c.large
+		if c.large > 0 {
+			grant.bytes = 0 // the claim would count a second lane's body first, and leave this one out
+		}
 		grant.slots -= c.part.Limit
 		free -= c.part.Limit
 
@@ -171,9 +179,9 @@ func (p *claimPlan) slots() int {
 
 // reserve is the state of the reserve before a claim.
 type reserve struct {
-	grants  [grantKinds]budget // what the sends of the last reserveWindow have left
-	growsAt time.Time          // when the first of those stops counting
-	hungAt  time.Time          // the latest claim for an unknown endpoint that has outlasted its window, by the database's clock
+	grants  [grantKinds]budget    // what the sends of the last reserveWindow have left
+	growsAt time.Time             // when the first of those stops counting
+	hungAt  [grantKinds]time.Time // each grant's latest claim that has outlasted its window, by the database's clock
 }
 
 func (f *inFlight) reserve(now time.Time) reserve {
@@ -185,9 +193,7 @@ func (f *inFlight) reserve(now time.Time) reserve {
 	for _, e := range f.pick(func(e *Event) bool { return e.grant != noGrant }) {
 		end := e.arrivedAt.Add(reserveWindow)
 		if !now.Before(end) {
-			if e.grant == otherGrant {
-				r.hungAt = later(r.hungAt, e.ClaimedAt)
-			}
+			r.hungAt[e.grant] = later(r.hungAt[e.grant], e.ClaimedAt)
 			continue
 		}
 

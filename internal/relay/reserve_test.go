@@ -122,6 +122,37 @@ func TestDeliveryBesideANewCrowdWaitsLessThanASecond(t *testing.T) {
 	}
 }
 
+func TestHealthyEndpointsThatGoSilentDoNotDelayAnotherTenant(t *testing.T) {
+	t.Parallel()
+	c := newCrowd()
+	arriveHealthy := func(name string) {
+		ep := c.relay.endpoints.add(Endpoint{Name: name, Concurrency: 10}, store.Endpoint{})
+		ep.recordResult(&Event{startedAt: c.now}, Result{Class: Accepted}, c.now)
+		c.arrive(name, 250_000)
+	}
+
+	for i := range 300 {
+		arriveHealthy(fmt.Sprint(i))
+	}
+	c.runFor(3 * time.Second)
+
+	arriveHealthy("other")
+	c.runFor(900 * time.Millisecond)
+	require.Contains(t, c.sentAt, "other")
+}
+
+func TestGrantServesOneLaneWithLargeBodiesInAClaim(t *testing.T) {
+	t.Parallel()
+	of := func(name string, size int) candidate {
+		return candidate{lane: &lane{}, part: store.DeliveryLane{Endpoint: name, Limit: 1}, large: size}
+	}
+
+	var plan claimPlan
+	grants := [grantKinds]budget{otherGrant: {slots: 6, bytes: grantBytes}}
+	plan.grant([]candidate{of("medium", 10_000), of("large", 250_000)}, reserve{grants: grants}, 500)
+	require.Equal(t, []store.DeliveryLane{{Endpoint: "medium", Limit: 1, Bytes: grantBytes}}, plan.parts)
+}
+
 func TestSilentEndpointsAllGetTheirTurn(t *testing.T) {
 	t.Parallel()
 	c := newCrowd()

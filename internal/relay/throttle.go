@@ -36,6 +36,9 @@ const (
 	paceAhead = 500 * time.Millisecond
 	// minBlackout is longer than the refusals at the end of a one-second window.
 	minBlackout = 2 * time.Second
+	// A receiver without a burst accepts one of many simultaneous requests, whatever its limit. From a rate of 1, one collision with another
+	// relay would end the search far too low. A rate therefore begins at firstRate, unless the receiver makes each 429 cost a pause.
+	firstRate = 10
 	// A 429 is no failure of an endpoint that has accepted an event within acceptsFor.
 	acceptsFor = time.Minute
 
@@ -55,6 +58,8 @@ type throttle struct {
 	leasedUntil time.Time // when this relay's pacing lease ends
 	acceptedAt  time.Time
 	refused     []uuid.UUID // up to minEvents events that were refused since then
+	overshot    bool        // the receiver asked for its last pause right after it had accepted an event
+	startsLow   bool        // the rate is new, and gets firstRate once the receiver has accepted an event
 }
 
 // wait returns the time until the next free start.
@@ -104,11 +109,17 @@ func (t *throttle) room(n, starting int, now time.Time) (allowed int, again time
 
 func (t *throttle) recordAccepted(now time.Time) {
 	if t.Active() && len(t.refused) == minEvents && now.Sub(t.acceptedAt) >= minBlackout {
-		t.Restart(now)
+		if t.overshot { // a new search would only cause the next pause
+			t.Resume(now)
+		} else {
+			t.Restart(now)
+		}
 	}
+	t.overshot = false
 
 	t.Accept(now)
 	t.acceptedAt = now
+	t.raiseNewRate(now)
 	t.refused = t.refused[:0]
 
 	// The start that follows a long gap would not notice that the rate has risen.
@@ -121,13 +132,27 @@ func (t *throttle) recordAccepted(now time.Time) {
 // refused in a row. One second is the least that the header can say, and is left to the rate. Pausing for it would waste a quarter
 // of what a limit per second allows.
 func (t *throttle) recordRefused(event uuid.UUID, retryAfter time.Duration, now time.Time) {
+	wasActive := t.Active()
 	t.Refuse(now)
+	if !wasActive && t.Active() {
+		t.startsLow = retryAfter <= time.Second
+		t.raiseNewRate(now)
+	}
+
 	if len(t.refused) < minEvents && !slices.Contains(t.refused, event) {
 		t.refused = append(t.refused, event)
 	}
 
 	if t.Active() && len(t.refused) == minEvents && retryAfter > time.Second {
+		t.overshot = now.Sub(t.acceptedAt) < minBlackout
 		t.pause(now.Add(min(retryAfter, maxRetryWait)))
+	}
+}
+
+func (t *throttle) raiseNewRate(now time.Time) {
+	if t.startsLow && t.Active() && now.Sub(t.acceptedAt) < time.Second {
+		t.startsLow = false
+		t.Raise(firstRate, now)
 	}
 }
 

@@ -313,6 +313,23 @@ func TestReceiverWithoutABurstGetsItsBacklogDespiteDisturbances(t *testing.T) {
 	}
 }
 
+func TestRateStaysBelowALimitThatCostsAPause(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		accepts limiter
+		events  int
+	}{
+		"5 a second without a burst": {tokenBucket(5, 1), 300},
+		"20 in each second":          {fixedWindow(20, time.Second), 600},
+	} {
+		f := newFleet(byLane, 1, test.accepts, 10*time.Second)
+		f.add(test.events)
+		f.runFor(2 * time.Minute)
+
+		require.Equal(t, test.events, f.published, name)
+	}
+}
+
 func TestSlowClaimsDoNotLowerTheRate(t *testing.T) {
 	t.Parallel()
 	f := newFleet(byLane, 1, tokenBucket(20, 1), 0)

@@ -13,8 +13,6 @@ type AdaptiveRate struct {
 	secondStart time.Time // start of the current second
 	previous    responses
 	current     responses
-
-	noneAccepted bool // Refuse has set the limit, and no call has been accepted
 }
 
 type responses struct{ accepted, refused int }
@@ -24,9 +22,6 @@ const (
 	increaseFraction = 0.04 // per second, of the rate after the last decrease
 	minRate          = 0.1
 	restartRate      = 2
-	// firstRate is the least that Accept and Refuse begin with once a call is accepted. A receiver without a burst accepts only one of
-	// many simultaneous calls, whatever its limit. From a rate of 1, one collision with another caller would end the doubling too early.
-	firstRate = 10
 	// Refusals of less than one call in fewRefused are ignored, because greylisting causes them at any rate.
 	fewRefused = 8
 	// accelerateAfter is about two cycles without a refusal, which suggests that capacity has become free.
@@ -49,17 +44,13 @@ func (r *AdaptiveRate) Gap() time.Duration {
 
 // Accept records an accepted call. Accept and Refuse are for a caller that reports every call, also while there is no limit.
 func (r *AdaptiveRate) Accept(now time.Time) {
-	if !r.Active() {
-		r.advance(now)
-		r.current.accepted++
+	if r.Active() {
+		r.recordAccepted(now)
 		return
 	}
 
-	if r.noneAccepted {
-		r.noneAccepted = false
-		r.setRate(max(r.rate, firstRate), now)
-	}
-	r.recordAccepted(now)
+	r.advance(now)
+	r.current.accepted++
 }
 
 // Refuse records a refused call, which may set or lower the limit.
@@ -70,21 +61,20 @@ func (r *AdaptiveRate) Refuse(now time.Time) {
 	}
 
 	r.advance(now)
-	accepted := max(r.previous.accepted, r.current.accepted)
-	if !r.beginLimiting(accepted, now) {
-		return
-	}
-
-	r.noneAccepted = accepted == 0
-	if accepted > 0 {
-		r.setRate(max(r.rate, firstRate), now)
-	}
+	r.beginLimiting(max(r.previous.accepted, r.current.accepted), now)
 }
 
 // Restart searches for the limit again. While every call was refused, the rate fell far below the real limit.
 func (r *AdaptiveRate) Restart(now time.Time) {
 	r.slowStart = true
 	r.setRate(max(r.rate, restartRate), now)
+}
+
+// Raise sets a rate of at least floor.
+func (r *AdaptiveRate) Raise(floor float64, now time.Time) {
+	if r.rate < floor {
+		r.setRate(floor, now)
+	}
 }
 
 // beginLimiting records a refusal while there is no limit, and reports whether it set one. accepted is the number of successes
@@ -166,4 +156,10 @@ func (r *AdaptiveRate) advance(now time.Time) {
 		r.secondStart = now
 	}
 	r.current = responses{}
+}
+
+// Resume follows a pause that too high a rate has caused. It lowers the rate, and keeps the pause from counting as calm.
+func (r *AdaptiveRate) Resume(now time.Time) {
+	r.slowStart = false
+	r.setRate(max(r.rate*decreaseFactor, minRate), now)
 }

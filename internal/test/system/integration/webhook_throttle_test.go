@@ -155,7 +155,8 @@ func TestSystemManySilentEndpointsWithLargeBodiesDoNotBlockAnotherTenant(t *test
 	w := h.worker()
 	h.awaitRequests("hang", 105) // more than the shared memory holds
 	require.Len(t, h.received("early"), 1, "it fell due before the others")
-	for i, data := range []string{large, "{}", large} {
+	medium := `{"a":"` + strings.Repeat("x", 10_000) + `"}`
+	for i, data := range []string{medium, large, "{}", large} {
 		h.sendWebhook("acme", paid(data))
 		h.awaitRequests("crm", i+1)
 	}
