@@ -80,6 +80,15 @@ begin
         return '';
     end if;
 
+    -- Every notice calls this function, and starting the next statement would be a tenth of its cost.
+    perform from {{.Schema}}.notice_requests r
+      where array[r.tenant] && tenants and coalesce(r.new_users, '[]') @> '[{"preferences": [{"enabled": false}]}]'
+        and jsonb_path_query_array(coalesce(r.new_users, '[]'), '$[*] ? (@.preferences[*].enabled == false).id') ?| ids
+      limit 1;
+    if not found then
+        return '';
+    end if;
+
     -- Applications repeat an entry in every request. Hashing merges those before anything is unpacked.
     return (
         select coalesce(jsonb_agg(o)::text, '')
