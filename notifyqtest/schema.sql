@@ -1159,6 +1159,7 @@ CREATE INDEX webhook_deliveries_due ON webhook_deliveries (next_attempt_at, id) 
 CREATE INDEX webhook_deliveries_ended ON webhook_deliveries (COALESCE(published_at, parked_at)) WHERE COALESCE(published_at, parked_at) IS NOT NULL;
 CREATE INDEX webhook_deliveries_endpoint_due ON webhook_deliveries (endpoint_id, next_attempt_at, id) WHERE COALESCE(published_at, parked_at) IS NULL;
 CREATE INDEX webhook_deliveries_log ON webhook_deliveries (endpoint_id, num_nonnulls(published_at, parked_at, parked_at), created_at, event_id);
+CREATE INDEX webhook_deliveries_own ON webhook_deliveries (endpoint_id, topic) WHERE (topic = ANY (ARRAY['notification.sent'::text, 'notification.failed'::text, 'notification.dead_lettered'::text, 'notification.delivered'::text, 'notification.bounced'::text, 'notification.complained'::text, 'notification.dropped'::text, 'request.finished'::text, 'suppression.added'::text, 'suppression.removed'::text])) AND num_nonnulls(published_at, parked_at) = 0;
 CREATE INDEX webhook_deliveries_recipient ON webhook_deliveries (recipient_key) WHERE recipient_key IS NOT NULL;
 CREATE INDEX webhook_deliveries_skipped ON webhook_deliveries (endpoint_id, created_at) WHERE (last_error = ANY (ARRAY['not_sent: no encryption key of the worker decrypts the signing secret'::text, 'not_sent: the headers of the endpoint cannot be decrypted, and must be set again'::text, 'not_sent: the sending application could not prepare the request, and will try again'::text])) AND num_nonnulls(published_at, parked_at) = 0;
 CREATE INDEX webhook_deliveries_tests ON webhook_deliveries (endpoint_id) WHERE topic = 'webhook.test'::text AND num_nonnulls(published_at, parked_at) = 0;
@@ -3472,6 +3473,15 @@ begin
         return '';
     end if;
 
+    -- Every notice calls this function, and starting the next statement would be a tenth of its cost.
+    perform from {{.Schema}}.notice_requests r
+      where array[r.tenant] && tenants and coalesce(r.new_users, '[]') @> '[{"preferences": [{"enabled": false}]}]'
+        and jsonb_path_query_array(coalesce(r.new_users, '[]'), '$[*] ? (@.preferences[*].enabled == false).id') ?| ids
+      limit 1;
+    if not found then
+        return '';
+    end if;
+
     -- Applications repeat an entry in every request. Hashing merges those before anything is unpacked.
     return (
         select coalesce(jsonb_agg(o)::text, '')
@@ -3771,4 +3781,4 @@ GRANT EXECUTE ON FUNCTION check_notification_row(text,text,text,smallint,smallin
 GRANT EXECUTE ON FUNCTION check_queue_row(smallint,smallint,smallint,smallint,integer,uuid,text,timestamp with time zone,timestamp with time zone,timestamp with time zone,timestamp with time zone,timestamp with time zone) TO pg_write_all_data;
 GRANT EXECUTE ON FUNCTION record_erasure(text[],text,text,text,integer) TO pg_write_all_data;
 GRANT EXECUTE ON FUNCTION refuse_row(text) TO pg_write_all_data;
-INSERT INTO schema_version (version) VALUES (86);
+INSERT INTO schema_version (version) VALUES (87);

@@ -98,7 +98,7 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 		"delivered":          {sql: p.store.sql(deliveredSQL), args: deliveredColumns.args([]Delivered{{ID: anID}}), reads: []string{key}},
 		"count tests":        {sql: p.store.sql(pendingTestsSQL), args: []any{endpoint}, reads: []string{tests}},
 		"claim tests":        {sql: p.store.sql(claimTestsSQL), args: []any{[]string{endpoint}, id, "w", 1, planBatch}, reads: []string{tests, key}},
-		"pending topic":      {sql: p.store.sql(hasPendingDeliverySQL), args: []any{endpoint, []string{"a"}}, reads: []string{log}, most: 1000},
+		"pending own event":  {sql: p.store.sql(hasPendingOwnSQL), args: []any{endpoint}, reads: []string{"webhook_deliveries_own"}},
 		"lag":                {sql: p.store.sql(deliveryLagSQL), reads: []string{due, ofEndpoint, byID}},
 		"skipped":            {sql: p.store.sql(skippedEndpointsSQL), args: []any{"1"}, reads: []string{"webhook_deliveries_skipped", byName, byID}, sorts: 1},
 		"retry skipped":      {sql: p.store.sql(retrySkippedSQL), args: []any{""}, reads: []string{"webhook_deliveries_skipped", key}},

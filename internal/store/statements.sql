@@ -5288,10 +5288,11 @@ select count(*) > 0 from (
 select (select e.order_key from "notifyq".outbox_events e where e.order_key is not null and e.published_at is null
          order by e.order_key limit 1) is not null;
 
--- name: store.hasPendingDeliverySQL
+-- name: store.hasPendingOwnSQL
 select count(*) > 0 from (
-    select from "notifyq".webhook_deliveries e where e.endpoint_id = $1 and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = 0 and e.topic = any($2::text[])
-     order by e.created_at, e.event_id limit 1) e;
+    select from "notifyq".webhook_deliveries e where e.endpoint_id = $1 and e.topic in ('notification.sent', 'notification.failed', 'notification.dead_lettered', 'notification.delivered', 'notification.bounced', 'notification.complained', 'notification.dropped', 'request.finished', 'suppression.added', 'suppression.removed')
+       and num_nonnulls(e.published_at, e.parked_at) = 0
+     order by e.topic limit 1) e;
 
 -- name: store.hasRecentEventsSQL
 select exists (select from (select e.tenant from "notifyq".outbox_events e order by e.id desc limit $2) e where e.tenant = $1);

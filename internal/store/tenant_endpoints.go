@@ -2,12 +2,15 @@ package store
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/audittext"
+	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
@@ -209,15 +212,19 @@ func (s *Store) DeleteTenantEndpoint(ctx context.Context, tx Querier, id string)
 	return true, nil
 }
 
-// This reads all of the endpoint's pending deliveries. Only a customer's change of a URL needs it, so no index has the topic.
-var hasPendingDeliverySQL = register(`
-select count(*) > 0 from (
-    select from @webhook_deliveries e where e.endpoint_id = $1 and {state} = 0 and e.topic = any($2::text[])
-     order by e.created_at, e.event_id limit 1) e`, "{state}", deliveryStateSQL)
+// pendingOwnSQL is the predicate of webhook_deliveries_own. A new topic needs a new index, which the test of plans shows.
+var pendingOwnSQL = `e.topic in ('` + strings.Join(slices.DeleteFunc(topics.ForTenants(), HasData), `', '`) + `')
+       and num_nonnulls(e.published_at, e.parked_at) = 0`
 
-// HasPendingDelivery reports whether an endpoint has a pending delivery with one of the topics.
-func (s *Store) HasPendingDelivery(ctx context.Context, q Querier, endpoint string, topics []string) (found bool, err error) {
-	err = q.QueryRow(ctx, s.sql(hasPendingDeliverySQL), endpoint, topics).Scan(&found)
+// The order selects the index.
+var hasPendingOwnSQL = register(`
+select count(*) > 0 from (
+    select from @webhook_deliveries e where e.endpoint_id = $1 and ` + pendingOwnSQL + `
+     order by e.topic limit 1) e`)
+
+// HasPendingOwnEvent reports whether an endpoint has a pending delivery of one of notifyq's events, other than a test.
+func (s *Store) HasPendingOwnEvent(ctx context.Context, q Querier, endpoint string) (found bool, err error) {
+	err = q.QueryRow(ctx, s.sql(hasPendingOwnSQL), endpoint).Scan(&found)
 	return found, err
 }
 

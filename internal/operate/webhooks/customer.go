@@ -42,12 +42,11 @@ func checkCustomerFilter(c *action.Client, filter, current []string) error {
 
 // checkCustomerURL keeps a customer from redirecting the hidden events that an earlier filter has left pending.
 func checkCustomerURL(ctx context.Context, c *action.Client, q store.Querier, endpoint *store.TenantEndpoint, url string) error {
-	hidden := hiddenTopics(c)
-	if hidden == nil || url == "" || url == endpoint.URL {
+	if hiddenTopics(c) == nil || url == "" || url == endpoint.URL {
 		return nil
 	}
 
-	pending, err := c.Store.HasPendingDelivery(ctx, q, endpoint.ID, hidden)
+	pending, err := c.Store.HasPendingOwnEvent(ctx, q, endpoint.ID)
 	if err != nil {
 		return err
 	}
