@@ -423,3 +423,30 @@ func TestErasingAStoredUserCoversTheAddressesOfTheirJobs(t *testing.T) {
 	a.erase("ann")
 	requireCopyToCy(t, a.sendAll(0, 1)...)
 }
+
+func TestErasureTakesTwoRoundTripsForEachCopy(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t)
+	pool, writes := a.countedPool()
+	counted := newAppOn(t, a.db, a.oneConnOf(pool))
+
+	trips := func(address string, mails int) int {
+		for i := range mails {
+			a.schedule(mailTo(fmt.Sprint(address, i), `"text":"t","cc":["`+address+`","cy@example.com"]`))
+		}
+
+		writes.Store(0)
+		_, err := counted.queue.EraseRecipient(t.Context(), address)
+		require.NoError(t, err)
+		return int(writes.Load())
+	}
+
+	trips("ann@example.com", 1) // prepares the statements
+	few := trips("dee@example.com", 1)
+	many := trips("eve@example.com", 21)
+	t.Logf("%d round trips for 1 copy, %d for 21", few, many)
+	require.Less(t, many-few, 20*3)
+
+	requireCopyToCy(t, a.sendAll(0, 23)...)
+}

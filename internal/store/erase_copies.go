@@ -187,11 +187,11 @@ select count(*) from @notification_queue q where q.status = {processing} and q.u
 // OutdateClaims marks those of the jobs that are claimed, for OutdatedClaims. It locks one at a time, in their order.
 func (s *Store) OutdateClaims(ctx context.Context, tx Querier, jobs []uuid.UUID) error {
 	for _, id := range jobs {
-		if _, err := tx.Exec(ctx, s.sql(outdateClaimSQL), pgUUID(id)); err != nil {
+		if err := execLater(ctx, tx, s.sql(outdateClaimSQL), pgUUID(id)); err != nil {
 			return err
 		}
 	}
-	return nil
+	return Flush(ctx, tx)
 }
 
 // OutdatedClaims counts the jobs that RewritePayloads has changed during their current claim, in one tenant or all.
@@ -201,7 +201,8 @@ func (s *Store) OutdatedClaims(ctx context.Context, q Querier, tenant *string) (
 }
 
 // RewritePayloads replaces the complete payloads of jobs, which must be in ID order, with the result of edit. It locks only the
-// jobs that change. Other jobs keep the contents that they share, and PruneContents deletes the rest.
+// jobs that change. Other jobs keep the contents that they share, and PruneContents deletes the rest. tx must have forced plans. In a
+// [Unit], a job takes two round trips.
 func (s *Store) RewritePayloads(ctx context.Context, tx Querier, jobs []uuid.UUID, edit func(payload []byte) []byte) (changed []uuid.UUID, err error) {
 	for _, id := range jobs {
 		m, err := s.UnsentMail(ctx, tx, id)
@@ -232,10 +233,10 @@ func (s *Store) RewritePayloads(ctx context.Context, tx Querier, jobs []uuid.UUI
 
 // lockUnsentMail reads the job in a new snapshot, because another erasure may have changed it.
 func (s *Store) lockUnsentMail(ctx context.Context, tx Querier, id uuid.UUID) (UnsentMail, error) {
-	if err := s.LockJob(ctx, tx, id); err != nil {
+	if err := execLater(ctx, tx, s.sql(lockJobSQL), pgUUID(id)); err != nil {
 		return UnsentMail{}, err
 	}
-	if _, err := tx.Exec(ctx, s.sql(lockPayloadSQL), pgUUID(id)); err != nil {
+	if err := execLater(ctx, tx, s.sql(lockPayloadSQL), pgUUID(id)); err != nil {
 		return UnsentMail{}, err
 	}
 	return s.UnsentMail(ctx, tx, id)
@@ -266,8 +267,7 @@ func (s *Store) writePayload(ctx context.Context, tx Querier, id uuid.UUID, m *U
 		return err
 	}
 
-	_, err := tx.Exec(ctx, s.sql(rewritePayloadSQL), pgUUID(id), job.storedPayload())
-	return err
+	return execLater(ctx, tx, s.sql(rewritePayloadSQL), pgUUID(id), job.storedPayload())
 }
 
 // RewriteNewJobs is RewritePayloads for jobs that the transaction has stored, and for their fallbacks.

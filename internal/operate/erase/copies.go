@@ -83,8 +83,8 @@ func mailboxKey(c *action.Client, text string) string {
 func rewriteMail(ctx context.Context, c *action.Client, search store.MailSearch, erased erasure.Matcher) (total int, err error) {
 	err = c.Store.EachUnsentMail(ctx, c.Pool, search, func(jobs []uuid.UUID) error {
 		var changed []uuid.UUID
-		err := c.InTx(ctx, func(q store.Querier) (err error) {
-			changed, err = c.Store.RewritePayloads(ctx, q, jobs, erased.EditPayload)
+		err := c.InUnit(ctx, func(unit *store.Unit) (err error) {
+			changed, err = c.Store.RewritePayloads(ctx, unit, jobs, erased.EditPayload)
 			return err
 		})
 		if err != nil {
@@ -96,7 +96,7 @@ func rewriteMail(ctx context.Context, c *action.Client, search store.MailSearch,
 		total += len(changed)
 
 		// A claim that began before the commit has read the old payload, but can lock the job only now.
-		return c.InTx(ctx, func(q store.Querier) error { return c.Store.OutdateClaims(ctx, q, changed) })
+		return c.InUnit(ctx, func(unit *store.Unit) error { return c.Store.OutdateClaims(ctx, unit, changed) })
 	})
 	return total, err
 }
