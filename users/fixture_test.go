@@ -162,7 +162,13 @@ func (a *app) run(after time.Duration) (calls []string) {
 	if after > 0 {
 		require.NoError(a.t, notifyqtest.Advance(ctx, a.db.Pool, a.db.Schema, after))
 	}
-	require.NoError(a.t, notifyqtest.RunDue(ctx, a.pool, a.worker))
+
+	cfg := a.worker
+	if a.pool == a.db.Pool { // a test with another pool may be about the settings that the worker's sessions inherit
+		testmode.AlwaysSharePool(&cfg)
+	}
+	require.NoError(a.t, notifyqtest.RunDue(ctx, a.pool, cfg))
+
 	for _, d := range a.provider.Deliveries()[a.seen:] {
 		var m struct{ Text, Body string }
 		require.NoError(a.t, json.Unmarshal(d.Payload, &m))

@@ -56,7 +56,8 @@ type Options struct {
 // invisible to users. The pointer lets NewWorker compare a RelayConfig with its zero value.
 type Slot struct {
 	marginSlot
-	options *Options
+	options    *Options
+	sharesPool bool
 }
 
 type marginSlot = timing.MarginSlot
@@ -69,10 +70,19 @@ type Config interface{ slot() *Slot }
 // Set replaces the options of cfg.
 func Set(cfg Config, o Options) { cfg.slot().options = &o }
 
+// AlwaysSharePool turns on Options.SharePool whatever is set later, so that it also reaches the worker of notifyqtest.RunDue.
+func AlwaysSharePool(cfg Config) { cfg.slot().sharesPool = true }
+
 // Get returns the options of cfg.
 func Get(cfg Config) Options {
-	if o := cfg.slot().options; o != nil {
-		return *o
+	slot := cfg.slot()
+
+	var o Options
+	if slot.options != nil {
+		o = *slot.options
 	}
-	return Options{}
+	if slot.sharesPool {
+		o.SharePool = true
+	}
+	return o
 }
