@@ -92,14 +92,14 @@ func (p *databasePool) lend(t testing.TB) (d *database, err error) {
 	return d, nil
 }
 
-// takeBack keeps t's database for another test if it has a reusable schema, and drops it otherwise.
+// takeBack keeps t's database for another test if its schemas are reusable, and drops it otherwise.
 func (p *databasePool) takeBack(t testing.TB) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	d := p.lent[t]
 	delete(p.lent, t)
-	if len(d.idle) > 0 {
+	if len(d.idle) > 0 && !d.spoiled {
 		p.idle = append(p.idle, d)
 		return
 	}
@@ -127,6 +127,8 @@ func (p *databasePool) copyTemplate(ctx context.Context) (*database, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	d.disposable = true
 	return d, d.reset(ctx, p.template.idle[0])
 }
 

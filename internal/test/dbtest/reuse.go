@@ -14,15 +14,17 @@ import (
 )
 
 // schemaPool reuses migrated schemas, because creating and dropping one takes 0.2 s of CPU time, as much as most tests.
-// A schema that a test altered or analyzed is dropped. Any other is emptied and renamed, so that no late statement,
+// A schema that a test altered or analyzed is discarded. Any other is emptied and renamed, so that no late statement,
 // advisory lock or notification of one test can reach the next. Everything is read from the catalog: a new migration
 // needs no change here.
 type schemaPool struct {
-	admin *pgxpool.Pool
-	citus bool
+	admin      *pgxpool.Pool
+	citus      bool
+	disposable bool // the database can be dropped
 
-	mu   sync.Mutex
-	idle []pooledSchema
+	mu      sync.Mutex
+	idle    []pooledSchema
+	spoiled bool // the database has a discarded schema, and must be dropped
 }
 
 type pooledSchema struct {
@@ -143,15 +145,15 @@ func (p *schemaPool) fingerprint(ctx context.Context, s pooledSchema) (sum strin
 	return sum, nil
 }
 
-// release keeps the schema for another test if it is unaltered, and drops it otherwise.
+// release keeps the schema for another test if it is unaltered, and discards it otherwise.
 func (p *schemaPool) release(ctx context.Context, s pooledSchema) error {
 	// notifyqtest.Advance creates this table, and alters nothing else.
 	if _, err := p.admin.Exec(ctx, "drop table if exists "+s.name+".notifyqtest_advances"); err != nil {
-		return p.drop(ctx, s)
+		return p.discard(ctx, s)
 	}
 
 	if sum, err := p.fingerprint(ctx, s); err != nil || sum != s.fingerprint {
-		return p.drop(ctx, s) // the fingerprint fails if the test dropped a seeded table
+		return p.discard(ctx, s) // the fingerprint fails if the test dropped a seeded table
 	}
 
 	return p.reset(ctx, s)
@@ -168,7 +170,7 @@ func (p *schemaPool) reset(ctx context.Context, s pooledSchema) error {
 	}
 
 	if _, err := p.admin.Exec(ctx, reset); err != nil {
-		return p.drop(ctx, s) // TRUNCATE can deadlock with a statement that the test abandoned
+		return p.discard(ctx, s) // TRUNCATE can deadlock with a statement that the test abandoned
 	}
 
 	s.name = name
@@ -176,6 +178,19 @@ func (p *schemaPool) reset(ctx context.Context, s pooledSchema) error {
 	defer p.mu.Unlock()
 
 	p.idle = append(p.idle, s)
+	return nil
+}
+
+// discard leaves the schema to DROP DATABASE if it can, because DROP SCHEMA takes 40 ms of CPU time.
+func (p *schemaPool) discard(ctx context.Context, s pooledSchema) error {
+	if !p.disposable {
+		return p.drop(ctx, s)
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	p.spoiled = true
 	return nil
 }
 

@@ -87,3 +87,25 @@ func TestSchemaIsReusedAfterEveryTableWasEmptied(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, used.fingerprint, sum)
 }
+
+func TestDatabaseWithAnAlteredSchemaIsNotReused(t *testing.T) {
+	t.Parallel()
+	if OnCitus(t) {
+		t.Skip("a Citus cluster has one database")
+	}
+
+	var altered *DB
+	t.Run("inner", func(t *testing.T) {
+		altered = New(t)
+		New(t) // a reusable schema must not keep the database
+		_, err := altered.Pool.Exec(t.Context(), "create table "+altered.Schema+".extra ()")
+		require.NoError(t, err)
+	})
+
+	p := shared.start(t)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, d := range p.idle {
+		require.NotEqual(t, altered.URL, d.url)
+	}
+}
