@@ -61,7 +61,8 @@
 //   - webhooks-burst has two windows of 10 s, or 20 s for a silent endpoint. The first starts at the backlog's commit. The second starts
 //     when one statement makes all of its deliveries due, after they were deferred. Capacity is 10 requests for each worker in 50 ms.
 //   - webhooks-work runs workers for 10 s on a vacuumed backlog, and on a tenth of it. Autovacuum is off. It divides the work in the
-//     tables and their indexes by both tenants' deliveries. That includes the other tenant's inserts.
+//     tables and their indexes by both tenants' deliveries. That includes the other tenant's inserts. An endpoint in retry has one
+//     delivery, which is due in an hour.
 //
 // # Notices from SQL
 //

@@ -89,6 +89,17 @@ func webhookWork(o options) measurement {
 			m.targets = append(m.targets, target{of: c.name, to: tenth.name, figure: figure, atMost: 1})
 		}
 	}
+
+	retrying := func(name string, endpoints int) contender {
+		t := backlogCases(o, "notifyq backlog")[0].task
+		t.Silent = true
+		t.Tenants = endpoints
+		return contender{name, t}
+	}
+	few := retrying("silent x1, 200 in retry", o.n(200, 2))
+	many := retrying("silent x1, 2,000 in retry", o.n(2000, 20))
+	m.contenders = append(m.contenders, few, many)
+	m.targets = append(m.targets, target{of: many.name, to: few.name, figure: buffersPerSend, atMost: 1.5})
 	return m
 }
 
@@ -298,6 +309,9 @@ func measureBacklogWork(ctx context.Context, b *backlog) (figures, error) {
 	if _, err := b.pool.Exec(ctx, `alter table notifyq.webhook_deliveries set (autovacuum_enabled = off)`); err != nil {
 		return nil, err
 	}
+	if err := b.addEndpointsInRetry(ctx); err != nil {
+		return nil, err
+	}
 	if _, _, err := b.send(ctx, b.task.Jobs, busyTenant); err != nil {
 		return nil, err
 	}
@@ -345,6 +359,23 @@ func measureBacklogWork(ctx context.Context, b *backlog) (figures, error) {
 		cpuPerSend:     float64(cpu.Microseconds()) / deliveries,
 		stillWaiting:   float64(waiting),
 	}, nil
+}
+
+// addEndpointsInRetry gives each of the task's tenants an endpoint with one delivery, which is due in an hour. It must precede all
+// other deliveries.
+func (b *backlog) addEndpointsInRetry(ctx context.Context) error {
+	for i := range b.task.Tenants {
+		tenant := fmt.Sprint("tenant-", i)
+		if err := b.subscribe(ctx, tenant, b.other.urls[0]); err != nil {
+			return err
+		}
+		if _, _, err := b.send(ctx, 1, tenant); err != nil {
+			return err
+		}
+	}
+
+	_, err := b.pool.Exec(ctx, `update notifyq.webhook_deliveries set failure_count = 1, next_attempt_at = now() + interval '1 hour'`)
+	return err
 }
 
 // tableWork is the work in all tables and their indexes so far.

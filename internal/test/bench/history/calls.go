@@ -8,6 +8,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	osexec "os/exec"
 	"sync"
 	"time"
 
@@ -16,6 +18,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -143,6 +146,8 @@ func (d *database) operatorCalls(ctx context.Context) []call {
 		row("Stats, tenant with 5%", func() error { return errorOf(small.Stats(ctx)) }),
 		row("Health", func() error { return errorOf(all.Health(ctx, notifyq.HealthParams{Timeout: time.Minute})) }),
 		row("Health, large tenant", func() error { return errorOf(q.Health(ctx, notifyq.HealthParams{Timeout: time.Minute})) }),
+		row("notifyq status", func() error { return d.runStatus(ctx, httpapi.Identity{AllTenants: true}) }),
+		row("notifyq status, large tenant", func() error { return d.runStatus(ctx, httpapi.Identity{Tenant: largeTenant}) }),
 		row("metrics scrape", func() error { return sample(ctx, all) }),
 		row("Failures, all", func() error { return errorOf(all.Failures(ctx, notifyq.FailuresParams{})) }),
 		row("Outcomes", func() error { return errorOf(all.Outcomes(ctx, notifyq.OutcomesParams{})) }),
@@ -161,6 +166,27 @@ func (d *database) operatorCalls(ctx context.Context) []call {
 		}),
 		row("a worker's first round of maintenance", func() error { return d.runWorker(ctx, afterSeconds(3)) }),
 	}
+}
+
+// runStatus runs the real CLI, because it decides what is read. The handler lacks /metrics, which "Stats" measures.
+func (d *database) runStatus(ctx context.Context, caller httpapi.Identity) error {
+	caller.Actor = "bench"
+	caller.Scopes = []httpapi.Scope{httpapi.ScopeRead}
+	handler, err := httpapi.New(httpapi.Config{
+		Client:       d.app.Queue,
+		Authenticate: func(*http.Request) (httpapi.Identity, error) { return caller, nil },
+		Logger:       logger,
+	})
+	if err != nil {
+		return err
+	}
+
+	server := httptest.NewServer(handler)
+	defer server.Close()
+
+	cli := osexec.CommandContext(ctx, "go", "run", "-C", repository, "./cmd/notifyq", "status", "-url", server.URL)
+	cli.Stderr = os.Stderr
+	return cli.Run()
 }
 
 func afterSeconds(n int) func() (bool, error) {
@@ -183,12 +209,7 @@ func (d *database) consoleCalls(ctx context.Context) []call {
 	get := func(viewer console.Viewer, path string) func() error {
 		options := console.Options{Viewer: func(*http.Request) (console.Viewer, error) { return viewer, nil }, Logger: logger}
 		return func() error {
-			response := httptest.NewRecorder()
-			console.Handler(d.app.Queue, options).ServeHTTP(response, httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil))
-			if response.Code != http.StatusOK {
-				return fmt.Errorf("status %d", response.Code)
-			}
-			return nil
+			return serve(console.Handler(d.app.Queue, options), httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil))
 		}
 	}
 
@@ -205,6 +226,23 @@ func (d *database) consoleCalls(ctx context.Context) []call {
 	return calls
 }
 
+func serve(handler http.Handler, request *http.Request) error {
+	response := httptest.NewRecorder()
+	handler.ServeHTTP(response, request)
+	if response.Code != http.StatusOK {
+		return fmt.Errorf("status %d", response.Code)
+	}
+	return nil
+}
+
+// addUser stores a user with one notice. Her ID is the new key.
+func (d *database) addUser(ctx context.Context) error {
+	if err := d.people.Put(ctx, newUser(d.newKey())); err != nil {
+		return err
+	}
+	return errorOf(d.people.Notify(ctx, newNotice(d.key(), d.key())))
+}
+
 // userCalls concern the large user, unless their names say otherwise.
 func (d *database) userCalls(ctx context.Context) []call {
 	p := d.people
@@ -218,12 +256,7 @@ func (d *database) userCalls(ctx context.Context) []call {
 		d.inbox, err = p.Inbox(ctx, largeUser, users.InboxParams{})
 		return err
 	}
-	addUser := func() error {
-		if err := p.Put(ctx, newUser(d.newKey())); err != nil {
-			return err
-		}
-		return errorOf(p.Notify(ctx, newNotice(d.key(), d.key())))
-	}
+	addUser := func() error { return d.addUser(ctx) }
 	inbox := func(params users.InboxParams) func() error {
 		return func() error { return errorOf(p.Inbox(ctx, largeUser, params)) }
 	}

@@ -24,6 +24,7 @@ import (
 )
 
 const (
+	repository  = "../../.." // from the module's directory
 	workingCopy = "history"
 	seedSize    = 1000
 	historySpan = 80 * 24 * time.Hour
@@ -109,6 +110,7 @@ func open(ctx context.Context, admin *pgxpool.Pool, template string, size int) (
 
 	cfg := admin.Config()
 	cfg.ConnConfig.Database = workingCopy
+	cfg.ConnConfig.DialFunc = dialCounted
 	cfg.MaxConns = 10
 	pool, err := pgxpool.NewWithConfig(ctx, cfg)
 	if err != nil {

@@ -68,28 +68,33 @@ func measureIdle(ctx context.Context, admin *pgxpool.Pool) (int64, error) {
 	}
 
 	// The first workers defer the jobs that are over a limit.
-	if err := d.withTwoWorkers(ctx, func() error { return d.awaitDeferrals(ctx) }); err != nil {
+	if err := d.withWorkers(ctx, 2, func() error { return d.awaitDeferrals(ctx) }); err != nil {
 		return 0, err
 	}
 	if err := exec(ctx, d.pool, "checkpoint", "vacuum analyze"); err != nil {
 		return 0, err
 	}
 
+	r, err := d.measureWorkers(ctx, admin, idleName, 2, period)
+	return r.pages, err
+}
+
+// measureWorkers measures one period, which begins once the workers have settled.
+func (d *database) measureWorkers(ctx context.Context, admin *pgxpool.Pool, name string, workers int, period time.Duration) (r result, err error) {
 	wait := func(d time.Duration) func() error {
 		return func() error { return poll(ctx, d, afterSeconds(1)) }
 	}
 
-	var used []usage
-	err = d.withTwoWorkers(ctx, func() (err error) {
-		used, err = measureOnce(ctx, admin, rowAfter(wait(period/10), idleName, wait(period)))
+	err = d.withWorkers(ctx, workers, func() (err error) {
+		r, err = measureOnce(ctx, admin, rowAfter(wait(period/10), name, wait(period)))
 		return err
 	})
 	if err != nil {
-		return 0, err
+		return result{}, err
 	}
 
-	logCostliest(idleName, used)
-	return totalPages(used), nil
+	r.logCostliest()
+	return r, nil
 }
 
 func (d *database) scheduleWaitingJobs(ctx context.Context, tenants int) error {
@@ -104,25 +109,41 @@ func (d *database) scheduleWaitingJobs(ctx context.Context, tenants int) error {
 		return err
 	}
 
-	newJob := func(channel notifyq.Channel, recipient string) notifyq.Notification {
-		return notifyq.Notification{IdempotencyKey: d.newKey(), Channel: channel, Recipient: recipient, Payload: json.RawMessage(`{}`)}
-	}
-
-	jobs := []notifyq.Notification{newJob(notifyq.ChannelPush, "paused")}
-	for i := range tenants {
-		tomorrow := newJob(notifyq.ChannelEmail, "ann@example.test")
-		tomorrow.Tenant = fmt.Sprint("tenant", i)
-		tomorrow.Delay = 24 * time.Hour
-		jobs = append(jobs, tomorrow)
-	}
+	jobs := append(d.jobsForTomorrow(tenants), d.newJob(notifyq.ChannelPush, "paused"))
 	for i := range tenants / 10 {
-		waitlisted := newJob(notifyq.ChannelEmail, fmt.Sprint("user", i%10, "@example.test"))
+		waitlisted := d.newJob(notifyq.ChannelEmail, fmt.Sprint("user", i%10, "@example.test"))
 		waitlisted.Category = "capped"
-		jobs = append(jobs, waitlisted, newJob(notifyq.ChannelSMS, fmt.Sprintf("+1202555%04d", i%100)))
+		jobs = append(jobs, waitlisted, d.newJob(notifyq.ChannelSMS, fmt.Sprintf("+1202555%04d", i%100)))
 	}
+	return d.scheduleAll(ctx, jobs)
+}
 
+func (d *database) newJob(channel notifyq.Channel, recipient string) notifyq.Notification {
+	return notifyq.Notification{IdempotencyKey: d.newKey(), Channel: channel, Recipient: recipient, Payload: json.RawMessage(`{}`)}
+}
+
+// jobsForTomorrow returns one job for each tenant.
+func (d *database) jobsForTomorrow(tenants int) []notifyq.Notification {
+	jobs := d.newEmails(tenants, "")
+	for i := range jobs {
+		jobs[i].Tenant = fmt.Sprint("tenant", i)
+		jobs[i].Delay = 24 * time.Hour
+	}
+	return jobs
+}
+
+func (d *database) newEmails(n int, tenant string) []notifyq.Notification {
+	jobs := make([]notifyq.Notification, n)
+	for i := range jobs {
+		jobs[i] = d.newJob(notifyq.ChannelEmail, "ann@example.test")
+		jobs[i].Tenant = tenant
+	}
+	return jobs
+}
+
+func (d *database) scheduleAll(ctx context.Context, jobs []notifyq.Notification) error {
 	for batch := range slices.Chunk(jobs, 1000) {
-		if _, err := q.ScheduleMany(ctx, batch); err != nil {
+		if _, err := d.app.Queue.ScheduleMany(ctx, batch); err != nil {
 			return err
 		}
 	}
@@ -138,7 +159,7 @@ func (d *database) awaitDeferrals(ctx context.Context) error {
 	})
 }
 
-func (d *database) withTwoWorkers(ctx context.Context, do func() error) error {
+func (d *database) withWorkers(ctx context.Context, workers int, do func() error) error {
 	provider := notifyq.ProviderConfig{Provider: notifyq.ProviderFunc(deliver)}
 	cfg := notifyq.WorkerConfig{
 		Logger: logger,
@@ -155,7 +176,7 @@ func (d *database) withTwoWorkers(ctx context.Context, do func() error) error {
 	defer stop()
 
 	var g errgroup.Group
-	for range 2 {
+	for range workers {
 		worker, err := notifyq.NewWorker(d.pool, cfg)
 		if err != nil {
 			return err

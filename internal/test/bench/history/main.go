@@ -6,10 +6,13 @@
 //	go run ./history -quick                # a smoke test; ignore its figures
 //	go run ./history -only 'Mark|Stats' -v # also prints each call's costliest statements
 //	go run ./history -url postgres://…     # keeps the databases on this server for the next run
+//	go run ./history -cases                # measures only the cases that need other data; see cases.go
 //	go run ./history -idle                 # measures only the idle workers; see idle.go
 //
 // Pages are the shared buffers that a call's statements hit or read, according to pg_stat_statements. They do not depend on the
 // machine's load. Each call runs four times, and the cheapest run counts, because a new connection must first fill its caches.
+// The table also has the call's round trips and the server's execution time, both in the larger database. Only that time needs an idle
+// machine.
 //
 // # The databases
 //
@@ -29,10 +32,12 @@ import (
 	"flag"
 	"fmt"
 	"log"
+	"net"
 	"os"
 	"os/signal"
 	"regexp"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -43,10 +48,11 @@ import (
 )
 
 var (
-	quick   = flag.Bool("quick", false, "use 2,000 and 4,000 notices, and 20 bells")
+	quick   = flag.Bool("quick", false, "use little data, for a smoke test")
 	only    = flag.String("only", "", "measure only the calls whose names match this regular expression")
 	verbose = flag.Bool("v", false, "print the costliest statements of each call")
 	url     = flag.String("url", "", "use this server, and keep the databases on it")
+	cases   = flag.Bool("cases", false, "measure only the cases that need other data")
 	idle    = flag.Bool("idle", false, "measure only the idle workers")
 	beside  = flag.String("beside", "", "also measure the idle workers of this build of the command, and print the ratio")
 )
@@ -54,9 +60,13 @@ var (
 // runs is how often each call is measured.
 const runs = 4
 
+// result is the cost of one run of a call.
 type result struct {
-	name  string
-	pages int64
+	name     string
+	pages    int64
+	trips    int64
+	serverMS float64
+	used     []usage
 }
 
 // margins are long, because a statement that times out is not counted.
@@ -99,13 +109,20 @@ func run() error {
 		return err
 	}
 
-	if !*idle {
-		if err := printCalls(ctx, admin, selected); err != nil {
-			return err
-		}
+	switch {
+	case *idle:
+		return printIdle(ctx, admin)
+	case *cases:
+		return printCases(ctx, admin)
+	case *only != "":
+		return printCalls(ctx, admin, selected)
 	}
-	if *only != "" {
-		return nil
+
+	if err := printCalls(ctx, admin, selected); err != nil {
+		return err
+	}
+	if err := printCases(ctx, admin); err != nil {
+		return err
 	}
 	return printIdle(ctx, admin)
 }
@@ -124,10 +141,11 @@ func printCalls(ctx context.Context, admin *pgxpool.Pool, selected *regexp.Regex
 		}
 	}
 
-	fmt.Printf("%-52s %10d %10d %7s\n", "pages at this many notices", sizes[0], sizes[1], "ratio")
+	fmt.Printf("%-52s %10d %10d %7s %6s %10s\n", "pages at this many notices", sizes[0], sizes[1], "ratio", "trips", "server ms")
 	for i, small := range results[0] {
 		large := results[1][i]
-		fmt.Printf("%-52s %10d %10d %7.1f\n", small.name, small.pages, large.pages, float64(large.pages)/float64(small.pages))
+		ratio := float64(large.pages) / float64(small.pages)
+		fmt.Printf("%-52s %10d %10d %7.1f %6d %10.1f\n", small.name, small.pages, large.pages, ratio, large.trips, large.serverMS)
 	}
 	return nil
 }
@@ -148,37 +166,36 @@ func measureAll(ctx context.Context, admin *pgxpool.Pool, size int, selected *re
 			continue
 		}
 
-		pages, err := measure(ctx, admin, c)
+		r, err := measure(ctx, admin, c)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", c.name, err)
 		}
-		results = append(results, result{name: c.name, pages: pages})
+		results = append(results, r)
 	}
 	return results, nil
 }
 
-// measure returns the pages of a call's cheapest run.
-func measure(ctx context.Context, admin *pgxpool.Pool, c call) (int64, error) {
-	var best []usage
+// measure returns a call's cheapest run.
+func measure(ctx context.Context, admin *pgxpool.Pool, c call) (result, error) {
+	var best result
 	for i := range runs {
-		used, err := measureOnce(ctx, admin, c)
+		r, err := measureOnce(ctx, admin, c)
 		if err != nil {
-			return 0, err
+			return result{}, err
 		}
-		if i == 0 || totalPages(used) < totalPages(best) {
-			best = used
+		if i == 0 || r.pages < best.pages || (r.pages == best.pages && r.trips <= best.trips) {
+			best = r
 		}
 	}
 
-	logCostliest(c.name, best)
-	return totalPages(best), nil
+	best.logCostliest()
+	return best, nil
 }
 
-func logCostliest(name string, used []usage) {
-	total := totalPages(used)
-	for _, u := range used {
-		if *verbose && u.Pages > total/20 {
-			log.Printf("%s: %d pages in %d calls of %s", name, u.Pages, u.Calls, u.Statement)
+func (r result) logCostliest() {
+	for _, u := range r.used {
+		if *verbose && u.Pages > r.pages/20 {
+			log.Printf("%s: %d pages in %d calls of %s", r.name, u.Pages, u.Calls, u.Statement)
 		}
 	}
 }
@@ -187,36 +204,60 @@ func logCostliest(name string, used []usage) {
 type usage struct {
 	Pages     int64
 	Calls     int64
+	ServerMS  float64
 	Statement string
 }
 
-func totalPages(used []usage) int64 {
-	var total int64
-	for _, u := range used {
-		total += u.Pages
-	}
-	return total
-}
-
-func measureOnce(ctx context.Context, admin *pgxpool.Pool, c call) ([]usage, error) {
+func measureOnce(ctx context.Context, admin *pgxpool.Pool, c call) (result, error) {
 	if c.prepare != nil {
 		if err := c.prepare(); err != nil {
-			return nil, err
+			return result{}, err
 		}
 	}
 
 	if _, err := admin.Exec(ctx, "select pg_stat_statements_reset()"); err != nil {
-		return nil, err
-	}
-	if err := c.do(); err != nil {
-		return nil, err
+		return result{}, err
 	}
 
+	writes.Store(0)
+	if err := c.do(); err != nil {
+		return result{}, err
+	}
+	r := result{name: c.name, trips: writes.Load()}
+
 	const usedSQL = `
-select shared_blks_hit + shared_blks_read, calls, left(regexp_replace(query, '\s+', ' ', 'g'), 200)
+select shared_blks_hit + shared_blks_read, calls, total_exec_time, left(regexp_replace(query, '\s+', ' ', 'g'), 200)
   from pg_stat_statements s join pg_database d on d.oid = s.dbid
  where d.datname = $1 and s.toplevel order by 1 desc`
 
 	rows, _ := admin.Query(ctx, usedSQL, workingCopy) // CollectRows returns the error
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[usage])
+	used, err := pgx.CollectRows(rows, pgx.RowToStructByPos[usage])
+	if err != nil {
+		return result{}, err
+	}
+
+	r.used = used
+	for _, u := range used {
+		r.pages += u.Pages
+		r.serverMS += u.ServerMS
+	}
+	return r, nil
+}
+
+// writes counts the round trips to the working copy, because pgx writes once for each.
+var writes atomic.Int64
+
+type countedConn struct{ net.Conn }
+
+func (c countedConn) Write(p []byte) (int, error) {
+	writes.Add(1)
+	return c.Conn.Write(p)
+}
+
+func dialCounted(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := new(net.Dialer).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return countedConn{conn}, nil
 }
