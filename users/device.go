@@ -199,7 +199,7 @@ update @user_contacts c set removed_at = statement_timestamp(), subscription = n
 )
 
 // AddDevice registers a device for an existing user, and may be called whenever the app starts. A user has up to 20 devices,
-// and a further one replaces the least recently registered.
+// and a further one replaces a dead device, or else the least recently registered.
 //
 // A token belongs to one user of a tenant. If another user had it, that user's waiting jobs for it are cancelled, and their
 // unsubscribes and use of rate limits no longer count. The call also removes a suppression with [notifyq.SuppressionInvalid].

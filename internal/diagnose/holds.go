@@ -263,7 +263,7 @@ func (s *snapshot) holdProblems(channel string, circuitReported bool) []queuePro
 			Since:   hold.Since,
 			Count:   1,
 			Text:    holdtext.Summary(hold) + ".",
-			Do:      "Check the last error. Delivery resumes when a probe succeeds.",
+			Do:      "Check the last error. Sending resumes when a probe succeeds.",
 		}})
 	}
 

@@ -17,7 +17,7 @@ func pauseCommand() command {
 	return command{
 		name:    "pause",
 		args:    "CHANNEL",
-		summary: "pause delivery on a channel for all tenants",
+		summary: "pause sending on a channel for all tenants",
 		details: "Jobs that are already processing continue. Pending jobs stay queued, but can still expire.",
 		example: `notifyq pause SMS -reason "provider maintenance"`,
 		access:  "the scope operate, and access to all tenants",
@@ -29,7 +29,7 @@ func resumeCommand() command {
 	return command{
 		name:    "resume",
 		args:    "CHANNEL",
-		summary: "resume delivery on a paused channel",
+		summary: "resume sending on a paused channel",
 		example: `notifyq resume SMS -reason "maintenance finished"`,
 		access:  "the scope operate, and access to all tenants",
 		prepare: changeChannel("resume"),

@@ -267,7 +267,7 @@ func adviceAfterError(cause *api.Cause) string {
 	case "provider_left_alone":
 		return providerAdvice
 	case "circuit_open":
-		return "Delivery resumes when a probe succeeds."
+		return "Sending resumes when a probe succeeds."
 	}
 	return string(cause.Do)
 }

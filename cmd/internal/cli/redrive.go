@@ -176,7 +176,7 @@ func redrivesCommand() command {
 		name:    "redrives",
 		args:    "[follow|pause|resume|cancel ID]",
 		summary: "list or control bulk redrives",
-		details: "A bulk redrive requeues jobs at a set rate. Workers then deliver them, and some may fail again. follow only shows\n" +
+		details: "A bulk redrive requeues jobs at a set rate. Workers then send them, and some may fail again. follow only shows\n" +
 			"progress: Ctrl-C leaves the redrive running. Use cancel to stop it.",
 		example: "notifyq redrives",
 		access:  "the scope read, or operate for changes",

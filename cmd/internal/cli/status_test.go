@@ -131,7 +131,7 @@ func TestExplainShowsTheErrorBehindAHold(t *testing.T) {
 	t.Parallel()
 	api := explained(t, aJob(jobID, "PENDING"), `{"code":"circuit_open","text":"The circuit is open.","jobId":"`+otherID+`"}`)
 	api.then("GET /notifications/"+otherID, aJob(otherID, "PENDING", `"lastError":"451"`))
-	require.Equal(t, `PENDING: the circuit is open. Last error: "451". Delivery resumes when a probe succeeds. See also: notifyq explain `+otherID,
+	require.Equal(t, `PENDING: the circuit is open. Last error: "451". Sending resumes when a probe succeeds. See also: notifyq explain `+otherID,
 		api.run(t, "explain", jobID).first())
 }
 

@@ -18,7 +18,8 @@ func webhooksCommand() command {
 		name:    "webhooks",
 		args:    "[list | create|show|update|delete|enable|disable|rotate|test|deliveries|delivery|reveal|replay NAME]",
 		summary: "list webhook endpoints, or manage a tenant's endpoint",
-		details: "create and rotate print the signing secret, which cannot be retrieved later. replay resends past deliveries.\n" +
+		details: "create and rotate print the signing secret, which cannot be retrieved later.\n" +
+			"replay resends past deliveries, and is unrelated to notifyq replay.\n" +
 			"delivery shows an event's attempts. With the scope webhooks, it also shows the request body and the responses.\n" +
 			"reveal shows them to an operator, and records the access in the audit log.\n" +
 			"create with -secret-file keeps a receiver's existing secret. Repeating it changes nothing. It exits with 4 if the\n" +
@@ -40,7 +41,7 @@ func webhooksCommand() command {
 			flags.StringVar(&c.format, "body", "", "create: the `format` of the application's events: envelope or data; defaults to the server's")
 			flags.DurationVar(&c.overlap, "overlap", 24*time.Hour, "rotate: how long the replaced secret also signs")
 			flags.StringVar(&c.event, "event", "", "deliveries, delivery, reveal, replay: only the event with this `ID`")
-			flags.StringVar(&c.state, "state", "", "deliveries, replay: only this `state`: pending, published, parked or unpublished (pending and parked)")
+			flags.StringVar(&c.state, "state", "", "deliveries, replay: only this `state`: pending, published (succeeded), parked (failed), or unpublished for all but published")
 			bindTime(flags, &c.since, "since", "deliveries, replay: only events since this `time`, such as 2h")
 			bindTime(flags, &c.until, "until", "deliveries, replay: only events before this `time`")
 			flags.IntVar(&c.limit, "limit", 50, "deliveries: maximum `number` to list, up to 1,000")
@@ -378,7 +379,7 @@ func (c *webhookCall) disable(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return c.printResult(raw, "Endpoint disabled. Its events are parked until you enable it.")
+	return c.printResult(raw, "Endpoint disabled. Its events are kept until you enable it.")
 }
 
 func (c *webhookCall) rotate(ctx context.Context) error {
