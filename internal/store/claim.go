@@ -161,7 +161,7 @@ type RowLocation = pgtype.TID
 //
 // The commit must be durable: if a server crash lost the claim, its jobs would be delivered again.
 //
-// COALESCE forces the join order like '= any(array[…])' (see forcePlansSQL), without building an array for each job.
+// GREATEST forces the join order like '= any(array[…])' (see forcePlansSQL), without building an array for each job.
 // Rows are unordered, so the caller sorts them. A column costs a few tenths of a microsecond per job, whereas a NULL is
 // almost free, so usual values are returned as NULL and small ones share a column; see collectClaimed.
 var claimTemplate = `
@@ -200,7 +200,7 @@ with due as materialized (
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
            waits_for = null, first_attempt_at = {first}, updated_at = statement_timestamp()
       from @notifications n
-     where {found} and n.id = coalesce(q.id)
+     where {found} and n.id = greatest(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
               ` + claimedPayloadSQL + `, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
               q.next_attempt_at, q.first_attempt_at, n.trace_context, {location}, nullif(q.subqueue, ''),

@@ -181,7 +181,7 @@ select b.position - 1, x.id, x.bytes
        from @notifications n
       cross join lateral (
           select least(q.next_attempt_at, q.refunded_until) as due, q.cancel_reason from @notification_queue q where q.id = n.id offset 0) q
-      where `+isOpenItemSQL+` and coalesce(n.id) >= $2::uuid
+      where `+isOpenItemSQL+` and greatest(n.id) >= $2::uuid
         and n.recipient_key = s.key and coalesce(n.digest_key, '') = b.digest_key and n.tenant = b.tenant and n.channel = b.channel
         and coalesce(n.category, '') = b.category and (n.recipient = b.recipient or {address} = {wanted_address})
         and coalesce(n.user_id, '') = b.user_id and least(n.scheduled_at, q.due) <= statement_timestamp() and n.withdrawn is null

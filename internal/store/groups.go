@@ -43,13 +43,13 @@ func IsGroupSubqueue(subqueue string) bool { return strings.HasPrefix(subqueue, 
 
 // groupSubqueuesSQL maps the tenant and name of each large group in fresh to its subqueue. A group is large if it has more
 // than 100 jobs. The rule must agree with the SQL function group_subqueue, which Citus cannot call from an insert.
-// The ID filter excludes the new jobs, which are already visible on Citus. COALESCE rules out the primary key.
+// The ID filter excludes the new jobs, which are already visible on Citus. GREATEST rules out the primary key.
 const groupSubqueuesSQL = `(
         select jsonb_object_agg(g.tenant || chr(10) || g.group_name, '` + groupScope + `' || (hashtext(g.group_name) & 255))
           from (select tenant, group_name, count(*) as added from fresh where group_name is not null group by 1, 2) g
          where g.added + (select count(*) from (select from @notifications n
                                                  where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
-                                                   and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
+                                                   and greatest(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
                                                  order by n.group_name, n.id limit 100) old) > 100)`
 
 var pauseGroupSQL = register(`

@@ -253,7 +253,7 @@ var (
            union all
            (select r.*`+ofSubchannelsSQL+activeSinceSQL+` order by r.channel, r.reserved_at)
            union all
-           select r.*`+subchannelsIdleSQL+` and coalesce(r.job_id) = any(($7::uuid[])[k.first_job:k.last_job])
+           select r.*`+subchannelsIdleSQL+` and greatest(r.job_id) = any(($7::uuid[])[k.first_job:k.last_job])
            union all
            select r.* from (select unnest(($7::uuid[])[k.first_job:k.last_job]) as id where exists (select`+idleSQL+`)) j
             cross join lateral (select r.*`+idleSQL+` and r.job_id = j.id offset 0) r`,
@@ -480,7 +480,7 @@ delete from @quota_reservations r using unnest({arrays}) as k({columns})
 
 const sameReservationSQL = `r.tenant = any(array[k.tenant]) and r.channel = k.channel and r.claim_token = k.claim_token and r.job_id = k.job_id`
 
-// Claimed jobs move too, because they may be waiting in a worker behind the refused jobs. COALESCE keeps the planner from
+// Claimed jobs move too, because they may be waiting in a worker behind the refused jobs. GREATEST keeps the planner from
 // using an index on the due time.
 var promoteSQL = register(`
 with mine as materialized (
@@ -488,7 +488,7 @@ with mine as materialized (
       from unnest($1::uuid[]) as p(id)
      cross join lateral (
          select q.id from @notification_queue q
-          where q.id = p.id and coalesce(q.next_attempt_at) between $2::timestamptz and statement_timestamp()
+          where q.id = p.id and greatest(q.next_attempt_at) between $2::timestamptz and statement_timestamp()
             for update skip locked) q
 )
 update @notification_queue q set next_attempt_at = $2 from mine where q.id = any(array[mine.id])`)
