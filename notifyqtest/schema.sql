@@ -111,7 +111,8 @@ declare
     address text collate "C";
 begin
     for i in 0 .. jsonb_array_length(addresses) - 1 loop
-        address := replace(normalize(addresses ->> i), chr(304), 'i'); -- Go lowercases U+0130 to i
+        address := right(addresses ->> i, 512); -- normalize() takes quadratic time on combining marks
+        address := replace(normalize(address), chr(304), 'i'); -- Go lowercases U+0130 to i
         address := regexp_replace(lower(address), '^.*<|mailto:|xn--([a-z0-9-]*-)?[a-z0-9]*', '\1', 'g');
         address := right(regexp_replace(address, '[^a-z0-9]+', '', 'g'), 100);
         if address is not null then
@@ -398,7 +399,8 @@ CREATE TABLE notice_requests (
     CONSTRAINT notice_requests_outcome CHECK (outcome = ANY (ARRAY['refused'::text, 'unreached'::text]))
 ) WITH (autovacuum_vacuum_scale_factor=0, autovacuum_vacuum_threshold=2000);
 CREATE INDEX notice_requests_addresses ON notice_requests USING gin (address_keys(tenant, jsonb_path_query_array(COALESCE(new_users, '[]'::jsonb), '$[*]."addresses".*'::jsonpath))) WITH (fastupdate=off) WHERE COALESCE(new_users, '[]'::jsonb) <> '[]'::jsonb;
-CREATE INDEX notice_requests_any_opt_out ON notice_requests (created_at) WHERE jsonb_path_match(new_users, '($[*]."preferences"[*]."enabled" == false)'::jsonpath);
+CREATE INDEX notice_requests_any_opt_out ON notice_requests ((ARRAY[tenant])) WHERE jsonb_path_match(new_users, '($[*]."preferences"[*]."enabled" == false)'::jsonpath);
+CREATE INDEX notice_requests_any_sign_up ON notice_requests ((ARRAY[tenant])) WHERE ended_at IS NULL AND jsonb_typeof(new_users) = 'array'::text;
 CREATE INDEX notice_requests_due ON notice_requests (priority, tenant, next_attempt_at) WHERE ended_at IS NULL AND NOT postponed;
 CREATE INDEX notice_requests_ended ON notice_requests (ended_at) WHERE ended_at IS NOT NULL;
 CREATE INDEX notice_requests_group ON notice_requests (group_name, tenant, created_at) WHERE group_name IS NOT NULL;
@@ -3522,22 +3524,28 @@ begin
                      where {{.Schema}}.address_keys(r.tenant, jsonb_path_query_array(coalesce(r.new_users, '[]'), '$[*].addresses.*')) && keys
                        and coalesce(r.new_users, '[]') <> '[]'
                      group by r.new_users) r,
-                   jsonb_array_elements(r.new_users) u
-             where {{.Schema}}.address_keys(of_tenant, jsonb_path_query_array(u.value, '$.addresses.*')) && keys);
+                   jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a,
+                   lateral (select lower(a.value collate "C"), translate(lower(a.value collate "C"), '.@_+-', '') offset 0) l (address, plain)
+             -- A request may have 1,000 users, so the key of a plain address is computed without a call.
+             where case when l.address ~ '[^a-z0-9.@_+-]|xn--' or octet_length(l.address) > 100
+                        then {{.Schema}}.address_keys(of_tenant, jsonb_build_array(a.value)) && keys
+                        else of_tenant || ' ' || l.plain = any(keys) or of_tenant || ' ' || right(l.plain, 6) = any(keys) end);
         continue when ids = '{}';
 
         ids := array(select jsonb_path_query(nullif({{.Schema}}.find_waiting_opt_outs(array[of_tenant], ids), '')::jsonb, '$[*].user') #>> '{}');
         continue when ids = '{}';
 
         -- If all of a user's requests have ended, her opt-outs are stored or she stays unknown.
-        select array_agg(distinct u.id) filter (where r.waits), array_agg(distinct r.id) into ids, requests
-          from (select max(r.id::text collate "C")::uuid as id, r.new_users, bool_or(r.ended_at is null) as waits
+        select array_agg(distinct u.id) filter (where r.waits), array_agg(distinct r.oldest) || array_agg(distinct r.newest) into ids, requests
+          from (select min(r.id::text collate "C")::uuid as oldest, max(r.id::text collate "C")::uuid as newest, r.new_users,
+                       r.ended_at is null as waits
                   from {{.Schema}}.notice_requests r
                  where array[r.tenant] && array[of_tenant] and jsonb_path_query_array(r.new_users, '$[*].id') ?| ids and r.new_users is not null
-                 group by r.new_users) r,
+                 group by r.new_users, r.ended_at is null) r,
                jsonb_to_recordset(r.new_users) u (id text)
          where u.id = any(ids);
         if ids is not null then
+            requests := array(select distinct unnest(requests));
             return next;
         end if;
     end loop;

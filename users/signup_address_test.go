@@ -6,11 +6,13 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
@@ -220,4 +222,118 @@ func TestWaitingOptOutWithANationalNumberStopsAJobToTheInternationalOne(t *testi
 
 	a.signUp(newUsers(`{"id": "ann", "addresses": {"SMS": "0170 1234567"}, "preferences": [` + noNewsAtAll + `]}`))
 	a.checkBeforeAndAfter(jobTo("+491701234567", true).on(sms))
+}
+
+func TestWaitingOptOutStopsOnlyTheAddressesOfTheFirstValidSignUp(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.signUp(newUsers(`{"id": "dan", "locale": "?", "addresses": {"EMAIL": "dan1@example.com"}, "preferences": [` + noNews + `]}`))
+	a.run(0)
+
+	first := newUsers(
+		entry("ann", "ann1@example.com", noNews),
+		`{"id": "bea", "timeZone": "Mars", "addresses": {"EMAIL": "bea1@example.com"}, "preferences": [`+noNews+`]}`,
+		entry("cem", "cem@", noNews),
+	)
+	a.signUp(first)
+	a.signUp(newUsers(
+		entry("ann", "ann2@example.com"),
+		entry("bea", "bea2@example.com"),
+		entry("cem", "cem2@example.com"),
+		entry("dan", "dan2@example.com"),
+	))
+	a.signUp(first)
+
+	a.checkBeforeAndAfter(
+		jobTo("ann1@example.com", true),
+		jobTo("ann2@example.com", false),
+		jobTo("bea1@example.com", false),
+		jobTo("bea2@example.com", true),
+		jobTo("cem2@example.com", true),
+		jobTo("dan1@example.com", false),
+		jobTo("dan2@example.com", true),
+	)
+}
+
+func TestFailedLookupOfSignUpsDelaysOnlyJobsThatItCouldStop(t *testing.T) {
+	t.Parallel()
+	for name, fault := range map[string]string{"error": "raise query_canceled", "slow": "perform pg_sleep(60)"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newApp(t, users.Via{Channel: email})
+			a.tenant("acme").put(person("bea", "bea@example.com"))
+			a.signUp(inAcme, newUsers(entry("ann", home, noNews)))
+			a.sql(`update @@notice_requests set postponed = true, next_attempt_at = 'infinity'`)
+			a.sql(`create or replace function @@address_keys(tenant text, addresses jsonb) returns text[]
+				language plpgsql immutable as $$ begin ` + fault + `; end $$`)
+
+			schedule := func(tenant string, c addressCase) notifyq.Scheduled {
+				c.IdempotencyKey = c.Recipient
+				c.Channel = email
+				c.Category = "news"
+				c.Payload = []byte(`{"subject": "s", "text": "t"}`)
+				job, err := a.queue.ForTenant(tenant).Schedule(t.Context(), c.Notification)
+				require.NoError(t, err)
+				return job
+			}
+			held := schedule("acme", jobTo(home, true))
+			schedule("acme", jobTo("code@example.com", false).asLoginCode())
+			schedule("acme", addressCase{Notification: notifyq.Notification{Recipient: "bea@example.com", User: "bea"}})
+			schedule("globex", jobTo("other@example.com", false))
+
+			_, stop := a.withWorker(a.templates).start(10 * time.Millisecond)
+			require.Eventually(t, func() bool { return len(a.provider.Deliveries()) >= 3 }, patience, 5*time.Millisecond)
+			stop()
+
+			require.Len(t, a.provider.Deliveries(), 3)
+			require.Equal(t, notifyq.StatusPending, a.job(held.ID).Status)
+		})
+	}
+}
+
+func TestEndedSignUpsCauseNoLookup(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	s := store.New(a.db.Schema, store.Guards{})
+	looksUp := func() bool {
+		rules, err := s.Rules(t.Context(), a.pool)
+		require.NoError(t, err)
+		return rules.Has(store.RuleSignUpOptOuts)
+	}
+
+	a.signUp(newUsers(entry("ann", "ann@", noNews)))
+	require.True(t, looksUp())
+
+	a.run(0)
+	require.Len(t, a.requests(), 1)
+	require.False(t, looksUp())
+}
+
+func TestAddressKeyReadsOnlyTheEndOfALongAddress(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	address := "start" + strings.Repeat("\u0301", 1000) + strings.Repeat("\u0316", 1000) + "@example.com"
+
+	var keys []string
+	row := a.pool.QueryRow(t.Context(), "select "+a.db.Schema+".address_keys('acme', jsonb_build_array($1::text))", address)
+	require.NoError(t, row.Scan(&keys))
+	require.Equal(t, []string{"acme examplecom"}, keys)
+}
+
+func TestLookupOfSignUpsCallsNoFunctionForAPlainAddress(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.signUp(newUsers(entry("ann", "Ann.Lee@example.com", noNews), entry("bea", "bea@example.com", noNews)))
+
+	// The index keeps its keys, and only the wanted address still has one.
+	a.sql(`create or replace function @@address_keys(tenant text, addresses jsonb) returns text[] language plpgsql immutable as $$
+		begin
+			assert addresses = '["ann.lee@example.com"]', addresses::text;
+			return '{" annleeexamplecom"}';
+		end $$`)
+
+	var ids []string
+	row := a.pool.QueryRow(t.Context(), "select ids from "+a.db.Schema+`.find_opting_out_users('{""}', '{ann.lee@example.com}')`)
+	require.NoError(t, row.Scan(&ids))
+	require.Equal(t, []string{"ann"}, ids)
 }

@@ -19,7 +19,7 @@ func (p *planTables) claimPlans() map[string]planned {
 			reads: []string{
 				"channel_states_pkey", "claim_marks_last", "notification_queue_due", ctidScan, "notifications_pkey",
 				"suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_off",
-				"user_preferences_category_off", "notice_requests_any_opt_out",
+				"user_preferences_category_off", "notice_requests_any_opt_out", "notice_requests_any_sign_up",
 				"notification_attempts_pkey", // of jobs that were tried before
 			},
 			bounds: map[string]string{
@@ -32,7 +32,7 @@ func (p *planTables) claimPlans() map[string]planned {
 			reads: []string{
 				"channel_states_pkey", "claim_marks_last", "notification_queue_due", "notification_queue_pkey", "notifications_pkey",
 				"suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_off",
-				"user_preferences_category_off", "notice_requests_any_opt_out",
+				"user_preferences_category_off", "notice_requests_any_opt_out", "notice_requests_any_sign_up",
 				"notification_attempts_pkey",
 			},
 		},
@@ -93,7 +93,7 @@ func (p *planTables) schedulePlans() map[string]planned {
 	// channel_states has one row per channel.
 	rules := []string{
 		"Seq Scan on channel_states", "suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_off",
-		"user_preferences_category_off", "notice_requests_any_opt_out",
+		"user_preferences_category_off", "notice_requests_any_opt_out", "notice_requests_any_sign_up",
 	}
 	return map[string]planned{
 		"insert":     {sql: p.store.sql(insertSQL), args: insertArgs(owned, resultIndexes, Handoff{}), free: true, reads: []string{"tenant_limits_pkey"}},
@@ -277,7 +277,7 @@ func (p *planTables) partitionPlans() map[string]planned {
 			reads: []string{
 				"channel_states_pkey", "claim_marks_last", due, partition, ctidScan, "notifications_pkey", "notification_attempts_pkey",
 				"suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_off",
-				"user_preferences_category_off", "notice_requests_any_opt_out",
+				"user_preferences_category_off", "notice_requests_any_opt_out", "notice_requests_any_sign_up",
 			},
 			bounds: map[string]string{partition: "ROW(next_attempt_at, id) > ROW("},
 		},

@@ -52,6 +52,12 @@ select `+planID+`, now(), now() + interval '1 h', i % 4 > 0, 'x', case when i % 
 			reads: []string{"notice_requests_new_users", "tenant_purges_pkey", "tenant_limits_pkey", "users_pkey", "user_categories_pkey", "user_contacts_pkey", "user_contacts_address", "user_preferences_pkey"},
 			pages: 20,
 		},
+		"opting-out tenants": {
+			sql:   sql(optingOutTenantsSQL),
+			args:  []any{[]string{"t5"}},
+			reads: []string{"notice_requests_any_opt_out", "notice_requests_any_sign_up"},
+			pages: 10,
+		},
 		"declared channels": {sql: sql(declaredChannelsSQL), reads: []string{"user_categories_pkey"}, pages: 10},
 		"erase address":     {sql: sql(eraseRequestedAddressSQL), args: []any{pgUUID(anID), "EMAIL", "b"}, reads: []string{byID}, pages: 10},
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/wire/spelling"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
@@ -29,6 +30,13 @@ case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
 
 // hasOptOutSQL is what a new user's entry contains if it has an opt-out.
 const hasOptOutSQL = `jsonb_build_object('preferences', jsonb_build_array(jsonb_build_object('enabled', false)))`
+
+// These are the predicates of two indexes. They are separate, because the opt-out of a refused request applies while another
+// sign-up of its user waits.
+const (
+	isOptingOutSQL     = `jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false')`
+	isWaitingSignUpSQL = `r.ended_at is null and jsonb_typeof(r.new_users) = 'array'`
+)
 
 // SignUpOptOut is an opt-out as a request has spelled it. It has not been validated.
 type SignUpOptOut struct {
@@ -49,6 +57,7 @@ type OptingOutUser struct {
 
 	ref        uuid.UUID // made up if she is not stored
 	outranking []outrankingChoice
+	signUps    string // a JSON array of signUpEntry; empty if she is stored
 }
 
 // SignUpAddress is an address or a device of an OptingOutUser. Unless she is stored, it is spelled as in the request.
@@ -128,12 +137,12 @@ var (
 	tenantOptingOutUsersSQL = registerOptingOutUsers(allSignUpsSQL(`r.tenant = $1::text`))
 	optingOutUserSQL        = registerOptingOutUsers(`
 select r.* from unnest($3::text[]::uuid[]) x (id),
-       lateral (select r.tenant, r.created_at, r.new_users from @notice_requests r where r.id = x.id offset 0) r
+       lateral (select r.tenant, r.created_at, r.ended_at, r.new_users from @notice_requests r where r.id = x.id offset 0) r
  where r.tenant = $1::text`)
 )
 
 func allSignUpsSQL(inTenant string) string {
-	return `select r.tenant, r.created_at, r.new_users from @notice_requests r
+	return `select r.tenant, r.created_at, r.ended_at, r.new_users from @notice_requests r
                          where ` + inTenant + ` and num_nulls(r.new_users) = 0 order by r.tenant, r.id`
 }
 
@@ -159,9 +168,10 @@ select e.tenant, e.id, u.ref,
        (select jsonb_agg(jsonb_build_object('category', p.category, 'channel', p.channel, 'until', w.until,
                                             'optIn', p.enabled and p.changed_at > 'epoch'))
           from @user_preferences p, lateral (select ` + OutranksUntilSQL + `) w (until)
-         where p.tenant = e.tenant and p.ref = u.ref and w.until is not null)::text
-  from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(jsonb_build_object('entry', d.entry, 'at', d.at)) as entries
-          from (select r.tenant, u.value as entry, max(r.created_at) as at
+         where p.tenant = e.tenant and p.ref = u.ref and w.until is not null)::text,
+       case when u.ref is null then e.entries::text end
+  from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(jsonb_build_object('entry', d.entry, 'at', d.at, 'waitsSince', d.since)) as entries
+          from (select r.tenant, u.value as entry, max(r.created_at) as at, min(r.created_at) filter (where r.ended_at is null) as since
                   from (` + signUps + ` offset 0) r,
                        jsonb_array_elements(r.new_users) u
                  where $2::text[] is null or u.value ->> 'id' = any($2::text[])
@@ -209,11 +219,12 @@ func (s *Store) OptingOutUsers(ctx context.Context, q Querier, tenant *string, u
 func scanOptingOutUser(row pgx.CollectableRow) (OptingOutUser, error) {
 	var u OptingOutUser
 	var ref pgtype.UUID
-	var optOuts, addresses, outranking pgtype.Text
-	if err := row.Scan(&u.Tenant, &u.ID, &ref, &optOuts, &addresses, &outranking); err != nil {
+	var optOuts, addresses, outranking, signUps pgtype.Text
+	if err := row.Scan(&u.Tenant, &u.ID, &ref, &optOuts, &addresses, &outranking, &signUps); err != nil {
 		return OptingOutUser{}, err
 	}
 
+	u.signUps = signUps.String
 	u.ref = ref.Bytes
 	if !ref.Valid {
 		sum := sha256.Sum256([]byte(u.Tenant + "\n" + u.ID))
@@ -231,6 +242,11 @@ func scanOptingOutUser(row pgx.CollectableRow) (OptingOutUser, error) {
 var (
 	findOptingOutUsersSQL = register(`select f.of_tenant, f.ids, f.requests::text[] from @find_opting_out_users($1::text[], $2::text[]) f`)
 
+	optingOutTenantsSQL = register(`
+select x.tenant from unnest($1::text[]) x (tenant)
+ where exists (select from @notice_requests r where array[r.tenant] = array[x.tenant] and ` + isOptingOutSQL + ` offset 0)
+   and exists (select from @notice_requests r where array[r.tenant] = array[x.tenant] and ` + isWaitingSignUpSQL + ` offset 0)`)
+
 	declaredChannelsSQL = register(`
 select lower(c.name collate "C"), x.channel
   from (select * from @user_categories c order by c.name offset 0) c, jsonb_path_query(c.definition, '$.Via[*]') v,
@@ -238,10 +254,16 @@ select lower(c.name collate "C"), x.channel
  where x.channel <> ''`)
 )
 
+// OptingOutTenants returns those of the tenants for which SignUpOptOuts may find something. It unpacks no request.
+func (s *Store) OptingOutTenants(ctx context.Context, pool *pgxpool.Pool, tenants []string) ([]string, error) {
+	return collectWithForcedPlan(ctx, s, pool, s.sql(optingOutTenantsSQL), []any{tenants}, pgx.RowTo[string])
+}
+
 // SignUpOptOuts returns the entries that waiting opt-outs stand for, like UserOptOuts. tenants has the tenant of each canonical
 // address. The result may include other addresses. It takes a second round trip only if the first has found a user.
 func (s *Store) SignUpOptOuts(
-	ctx context.Context, pool *pgxpool.Pool, tenants, addresses []string, canonical func(channel, address string) string,
+	ctx context.Context, pool *pgxpool.Pool, tenants, addresses []string,
+	canonical func(channel, address string) (form string, valid bool),
 ) ([]Suppression, error) {
 	var owners []OptingOutUser
 	addOwners := func(rows pgx.Rows) (err error) {
@@ -277,13 +299,69 @@ func (s *Store) SignUpOptOuts(
 	var entries []Suppression
 	for _, owner := range owners {
 		owner.OptOuts = slices.DeleteFunc(owner.OptOuts, func(o SignUpOptOut) bool { return !o.isValid(declared, known) })
-		for _, a := range owner.Addresses {
-			a.Channel = spelling.Word(a.Channel, known)
-			a.Address = canonical(a.Channel, a.Address)
-			entries = append(entries, owner.Entries(a, known)...)
+		candidates, err := owner.candidateAddresses(declared, known)
+		if err != nil {
+			return nil, err
+		}
+
+		// An invalid address may refuse its sign-up, so the next one counts too. Only the application's rules can tell.
+		for _, candidate := range candidates {
+			allValid := true
+			for _, a := range candidate {
+				var valid bool
+				a.Channel = spelling.Word(a.Channel, known)
+				a.Address, valid = canonical(a.Channel, a.Address)
+				allValid = allValid && valid
+				entries = append(entries, owner.Entries(a, known)...)
+			}
+			if allValid {
+				break
+			}
 		}
 	}
 	return entries, nil
+}
+
+// signUpEntry is a distinct entry of a user who is not stored.
+type signUpEntry struct {
+	WaitsSince time.Time // zero if its requests have ended, and so have refused it
+	Entry      struct {
+		TimeZone    string
+		Addresses   map[string]string
+		Preferences []SignUpOptOut // with the opt-ins
+	}
+}
+
+// candidateAddresses returns a stored user's addresses. Otherwise, it returns those of each sign-up that may create her, oldest
+// first. It mirrors part of readSignUp in package users.
+func (u *OptingOutUser) candidateAddresses(declared []declaredChannel, known []string) ([][]SignUpAddress, error) {
+	if u.signUps == "" {
+		return [][]SignUpAddress{u.Addresses}, nil
+	}
+
+	var signUps []signUpEntry
+	if err := json.Unmarshal([]byte(u.signUps), &signUps); err != nil {
+		return nil, err
+	}
+	slices.SortStableFunc(signUps, func(a, b signUpEntry) int { return a.WaitsSince.Compare(b.WaitsSince) })
+
+	var candidates [][]SignUpAddress
+	for _, s := range signUps {
+		badZone := s.Entry.TimeZone != "" && timing.Zone(s.Entry.TimeZone) == nil
+		badPreference := slices.ContainsFunc(s.Entry.Preferences, func(p SignUpOptOut) bool { return !p.isValid(declared, known) })
+		if s.WaitsSince.IsZero() || badZone || badPreference {
+			continue
+		}
+
+		var addresses []SignUpAddress
+		for channel, address := range s.Entry.Addresses {
+			if address != "" {
+				addresses = append(addresses, SignUpAddress{Channel: channel, Address: address})
+			}
+		}
+		candidates = append(candidates, addresses)
+	}
+	return candidates, nil
 }
 
 type declaredChannel struct{ Category, Channel string }

@@ -35,8 +35,10 @@ const rulesSQL = `(select nullif(0
     + coalesce((select 2 + 64 * (` + budgetsSQL + ` is not null)::int from @tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from @tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from @tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 + 128 from @notice_requests r, generate_series(1, (select 1))
-                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+    + coalesce((select (select 32 + 128 from @notice_requests r, generate_series(1, (select 1))
+                         where ` + isWaitingSignUpSQL + ` order by array[r.tenant] limit 1)
+                  from @notice_requests r, generate_series(1, (select 1))
+                 where ` + isOptingOutSQL + ` order by array[r.tenant] limit 1),
                (select 32 from @user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from @user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0))`

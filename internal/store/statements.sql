@@ -824,8 +824,10 @@ select statement_timestamp(), (select nullif(0
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+    + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                  from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
                (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)), (select true from pg_advisory_xact_lock(hashtextextended('"notifyq". reports', 0)) where $1);
@@ -1344,7 +1346,7 @@ with due as materialized (
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
            waits_for = null, first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
       from "notifyq".notifications n
-     where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
+     where q.id = any(array(select id from due)) and n.id = greatest(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
               case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
               q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
@@ -1355,8 +1357,10 @@ with due as materialized (
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+    + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                  from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
                (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
@@ -1420,7 +1424,7 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
            waits_for = null, first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
       from "notifyq".notifications n
-     where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
+     where q.id = any(array(select id from due)) and n.id = greatest(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
               case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
               q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
@@ -1431,8 +1435,10 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+    + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                  from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
                (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
@@ -1813,7 +1819,7 @@ with due as materialized (
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
            waits_for = null, first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
       from "notifyq".notifications n
-     where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
+     where q.id = any(array(select id from due)) and n.id = greatest(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
               case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
               q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
@@ -1824,8 +1830,10 @@ with due as materialized (
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+    + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                  from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
                (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
@@ -1896,7 +1904,7 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
            waits_for = null, first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
       from "notifyq".notifications n
-     where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
+     where q.id = any(array(select id from due)) and n.id = greatest(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
               case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
               q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
@@ -1907,8 +1915,10 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+    + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                  from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
                (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
@@ -1976,7 +1986,7 @@ with due as materialized (
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
            waits_for = null, first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
       from "notifyq".notifications n
-     where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
+     where q.ctid = any(array(select location from due)) and n.id = greatest(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
               case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
               q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
@@ -1987,8 +1997,10 @@ with due as materialized (
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+    + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                  from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
                (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
@@ -2059,7 +2071,7 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
            waits_for = null, first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
       from "notifyq".notifications n
-     where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
+     where q.ctid = any(array(select location from due)) and n.id = greatest(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
               case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
               q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
@@ -2070,8 +2082,10 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+    + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                  from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
                (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
@@ -2147,7 +2161,7 @@ with due as materialized (
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
            waits_for = null, first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
       from "notifyq".notifications n
-     where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
+     where q.ctid = any(array(select location from due)) and n.id = greatest(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
               case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
               q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
@@ -2158,8 +2172,10 @@ with due as materialized (
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+    + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                  from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
                (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
@@ -2223,7 +2239,7 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
            locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
            waits_for = null, first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
       from "notifyq".notifications n
-     where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
+     where q.ctid = any(array(select location from due)) and n.id = greatest(q.id)
     returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
               case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
               q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
@@ -2234,8 +2250,10 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+    + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                  from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
                (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
@@ -4536,7 +4554,7 @@ select b.position - 1, x.id, x.bytes
        from "notifyq".notifications n
       cross join lateral (
           select least(q.next_attempt_at, q.refunded_until) as due, q.cancel_reason from "notifyq".notification_queue q where q.id = n.id offset 0) q
-      where n.digest_window_us is not null and n.digest_id is null and coalesce(n.id) >= $2::uuid
+      where n.digest_window_us is not null and n.digest_id is null and greatest(n.id) >= $2::uuid
         and n.recipient_key = s.key and coalesce(n.digest_key, '') = b.digest_key and n.tenant = b.tenant and n.channel = b.channel
         and coalesce(n.category, '') = b.category and (n.recipient = b.recipient or case when (starts_with(b.channel || '.', 'EMAIL' || '.') and strpos(n.recipient, chr(64)) > 0)
                     then lower(lower(coalesce(substring(n.recipient from '<([^<>]+)>$'), n.recipient) collate "C") collate "default") else n.recipient end = case when (starts_with(b.channel || '.', 'EMAIL' || '.') and strpos(b.recipient, chr(64)) > 0)
@@ -5525,8 +5543,10 @@ with clock as materialized (
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+    + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                  from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
                (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules
@@ -5580,8 +5600,10 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+    + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                  from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
                (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules
@@ -5950,7 +5972,7 @@ with clock as materialized (
           from (select tenant, group_name, count(*) as added from fresh where group_name is not null group by 1, 2) g
          where g.added + (select count(*) from (select from "notifyq".notifications n
                                                  where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
-                                                   and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
+                                                   and greatest(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
                                                  order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
       from (select f.*, false::int::smallint as handed_off from fresh f) n
 )
@@ -6000,7 +6022,7 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
           from (select tenant, group_name, count(*) as added from fresh where group_name is not null group by 1, 2) g
          where g.added + (select count(*) from (select from "notifyq".notifications n
                                                  where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
-                                                   and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
+                                                   and greatest(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
                                                  order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
       from (select f.*, false::int::smallint as handed_off from fresh f) n
 ) r (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
@@ -6054,7 +6076,7 @@ with clock as materialized (
           from (select tenant, group_name, count(*) as added from fresh where group_name is not null group by 1, 2) g
          where g.added + (select count(*) from (select from "notifyq".notifications n
                                                  where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
-                                                   and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
+                                                   and greatest(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
                                                  order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
       from (select f.*, false::int::smallint as handed_off from fresh f) n
 )
@@ -6103,7 +6125,7 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
           from (select tenant, group_name, count(*) as added from fresh where group_name is not null group by 1, 2) g
          where g.added + (select count(*) from (select from "notifyq".notifications n
                                                  where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
-                                                   and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
+                                                   and greatest(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
                                                  order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
       from (select f.*, false::int::smallint as handed_off from fresh f) n
 ) r (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
@@ -6158,7 +6180,7 @@ with clock as materialized (
           from (select tenant, group_name, count(*) as added from fresh where group_name is not null group by 1, 2) g
          where g.added + (select count(*) from (select from "notifyq".notifications n
                                                  where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
-                                                   and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
+                                                   and greatest(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
                                                  order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
       from (select f.*, false::int::smallint as handed_off from fresh f) n
 )
@@ -6206,7 +6228,7 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
           from (select tenant, group_name, count(*) as added from fresh where group_name is not null group by 1, 2) g
          where g.added + (select count(*) from (select from "notifyq".notifications n
                                                  where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
-                                                   and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
+                                                   and greatest(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
                                                  order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
       from (select f.*, false::int::smallint as handed_off from fresh f) n
 ) r (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
@@ -7355,6 +7377,11 @@ case when p.whole then p.at is not null and not exists (
      order by p.at desc fetch first ($8::bigint) rows with ties
 ) e order by e.changed_at desc, e.id desc limit $8::bigint;
 
+-- name: store.optingOutTenantsSQL
+select x.tenant from unnest($1::text[]) x (tenant)
+ where exists (select from "notifyq".notice_requests r where array[r.tenant] = array[x.tenant] and jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') offset 0)
+   and exists (select from "notifyq".notice_requests r where array[r.tenant] = array[x.tenant] and r.ended_at is null and jsonb_typeof(r.new_users) = 'array' offset 0);
+
 -- name: store.optingOutUserSQL
 select e.tenant, e.id, u.ref,
        (select jsonb_agg(o.value || jsonb_build_object('writtenAt', x.value -> 'at'))
@@ -7375,12 +7402,13 @@ select e.tenant, e.id, u.ref,
           from "notifyq".user_preferences p, lateral (select 
 case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
      when ((p.reset_at >= p.changed_at) is true) then coalesce(nullif(greatest(p.source_at, p.changed_at), 'epoch'), timestamptz '9999-12-31Z') end) w (until)
-         where p.tenant = e.tenant and p.ref = u.ref and w.until is not null)::text
-  from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(jsonb_build_object('entry', d.entry, 'at', d.at)) as entries
-          from (select r.tenant, u.value as entry, max(r.created_at) as at
+         where p.tenant = e.tenant and p.ref = u.ref and w.until is not null)::text,
+       case when u.ref is null then e.entries::text end
+  from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(jsonb_build_object('entry', d.entry, 'at', d.at, 'waitsSince', d.since)) as entries
+          from (select r.tenant, u.value as entry, max(r.created_at) as at, min(r.created_at) filter (where r.ended_at is null) as since
                   from (
 select r.* from unnest($3::text[]::uuid[]) x (id),
-       lateral (select r.tenant, r.created_at, r.new_users from "notifyq".notice_requests r where r.id = x.id offset 0) r
+       lateral (select r.tenant, r.created_at, r.ended_at, r.new_users from "notifyq".notice_requests r where r.id = x.id offset 0) r
  where r.tenant = $1::text offset 0) r,
                        jsonb_array_elements(r.new_users) u
                  where $2::text[] is null or u.value ->> 'id' = any($2::text[])
@@ -7411,10 +7439,11 @@ select e.tenant, e.id, u.ref,
           from "notifyq".user_preferences p, lateral (select 
 case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
      when ((p.reset_at >= p.changed_at) is true) then coalesce(nullif(greatest(p.source_at, p.changed_at), 'epoch'), timestamptz '9999-12-31Z') end) w (until)
-         where p.tenant = e.tenant and p.ref = u.ref and w.until is not null)::text
-  from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(jsonb_build_object('entry', d.entry, 'at', d.at)) as entries
-          from (select r.tenant, u.value as entry, max(r.created_at) as at
-                  from (select r.tenant, r.created_at, r.new_users from "notifyq".notice_requests r
+         where p.tenant = e.tenant and p.ref = u.ref and w.until is not null)::text,
+       case when u.ref is null then e.entries::text end
+  from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(jsonb_build_object('entry', d.entry, 'at', d.at, 'waitsSince', d.since)) as entries
+          from (select r.tenant, u.value as entry, max(r.created_at) as at, min(r.created_at) filter (where r.ended_at is null) as since
+                  from (select r.tenant, r.created_at, r.ended_at, r.new_users from "notifyq".notice_requests r
                          where $1::text is null and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
                        jsonb_array_elements(r.new_users) u
                  where $2::text[] is null or u.value ->> 'id' = any($2::text[])
@@ -7690,7 +7719,7 @@ with mine as materialized (
       from unnest($1::uuid[]) as p(id)
      cross join lateral (
          select q.id from "notifyq".notification_queue q
-          where q.id = p.id and coalesce(q.next_attempt_at) between $2::timestamptz and statement_timestamp()
+          where q.id = p.id and greatest(q.next_attempt_at) between $2::timestamptz and statement_timestamp()
             for update skip locked) q
 )
 update "notifyq".notification_queue q set next_attempt_at = $2 from mine where q.id = any(array[mine.id]);
@@ -8409,7 +8438,7 @@ select k.number::int - 1, u.*
            union all
            (select r.* from "notifyq".quota_reservations r where r.tenant = k.tenant and r.channel >= k.channel || '.' and r.channel < k.channel || '/' and r.claim_token <> '00000000-0000-0000-0000-000000000000'::uuid and isfinite(r.reserved_at) and r.reserved_at >= k.since order by r.channel, r.reserved_at)
            union all
-           select r.* from "notifyq".quota_reservations r where r.tenant = k.tenant and r.channel >= k.channel || '.' and r.channel < k.channel || '/' and r.claim_token = '00000000-0000-0000-0000-000000000000'::uuid and coalesce(r.job_id) = any(($7::uuid[])[k.first_job:k.last_job])
+           select r.* from "notifyq".quota_reservations r where r.tenant = k.tenant and r.channel >= k.channel || '.' and r.channel < k.channel || '/' and r.claim_token = '00000000-0000-0000-0000-000000000000'::uuid and greatest(r.job_id) = any(($7::uuid[])[k.first_job:k.last_job])
            union all
            select r.* from (select unnest(($7::uuid[])[k.first_job:k.last_job]) as id where exists (select from "notifyq".quota_reservations r where r.tenant = k.tenant and r.channel = k.channel and r.claim_token = '00000000-0000-0000-0000-000000000000'::uuid)) j
             cross join lateral (select r.* from "notifyq".quota_reservations r where r.tenant = k.tenant and r.channel = k.channel and r.claim_token = '00000000-0000-0000-0000-000000000000'::uuid and r.job_id = j.id offset 0) r) r
@@ -8497,8 +8526,10 @@ select coalesce((select nullif(0
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by r.created_at limit 1),
+    + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                  from "notifyq".notice_requests r, generate_series(1, (select 1))
+                 where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
                (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)), 0);
@@ -11663,10 +11694,11 @@ select e.tenant, e.id, u.ref,
           from "notifyq".user_preferences p, lateral (select 
 case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
      when ((p.reset_at >= p.changed_at) is true) then coalesce(nullif(greatest(p.source_at, p.changed_at), 'epoch'), timestamptz '9999-12-31Z') end) w (until)
-         where p.tenant = e.tenant and p.ref = u.ref and w.until is not null)::text
-  from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(jsonb_build_object('entry', d.entry, 'at', d.at)) as entries
-          from (select r.tenant, u.value as entry, max(r.created_at) as at
-                  from (select r.tenant, r.created_at, r.new_users from "notifyq".notice_requests r
+         where p.tenant = e.tenant and p.ref = u.ref and w.until is not null)::text,
+       case when u.ref is null then e.entries::text end
+  from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(jsonb_build_object('entry', d.entry, 'at', d.at, 'waitsSince', d.since)) as entries
+          from (select r.tenant, u.value as entry, max(r.created_at) as at, min(r.created_at) filter (where r.ended_at is null) as since
+                  from (select r.tenant, r.created_at, r.ended_at, r.new_users from "notifyq".notice_requests r
                          where r.tenant = $1::text and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
                        jsonb_array_elements(r.new_users) u
                  where $2::text[] is null or u.value ->> 'id' = any($2::text[])

@@ -118,7 +118,8 @@ declare
     address text collate "C";
 begin
     for i in 0 .. jsonb_array_length(addresses) - 1 loop
-        address := replace(normalize(addresses ->> i), chr(304), 'i'); -- Go lowercases U+0130 to i
+        address := right(addresses ->> i, 512); -- normalize() takes quadratic time on combining marks
+        address := replace(normalize(address), chr(304), 'i'); -- Go lowercases U+0130 to i
         address := regexp_replace(lower(address), '^.*<|mailto:|xn--([a-z0-9-]*-)?[a-z0-9]*', '\1', 'g');
         address := right(regexp_replace(address, '[^a-z0-9]+', '', 'g'), 100);
         if address is not null then
@@ -131,7 +132,7 @@ end $$;
 
 -- Finds the users who may have one of the canonical addresses, and whose opt-out waits in a sign-up. tenants has each address's
 -- tenant. It also returns their requests, because one may have the opt-out and another the address. Of requests with the same users, it
--- returns the newest. The comment of find_waiting_opt_outs() applies here too.
+-- returns the oldest and the newest. The comment of find_waiting_opt_outs() applies here too.
 create or replace function {{.Schema}}.find_opting_out_users(tenants text[], addresses text[])
     returns table (of_tenant text, ids text[], requests uuid[])
     language plpgsql stable set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = on set jit = off
@@ -157,22 +158,28 @@ begin
                      where {{.Schema}}.address_keys(r.tenant, jsonb_path_query_array(coalesce(r.new_users, '[]'), '$[*].addresses.*')) && keys
                        and coalesce(r.new_users, '[]') <> '[]'
                      group by r.new_users) r,
-                   jsonb_array_elements(r.new_users) u
-             where {{.Schema}}.address_keys(of_tenant, jsonb_path_query_array(u.value, '$.addresses.*')) && keys);
+                   jsonb_array_elements(r.new_users) u, jsonb_each_text(nullif(u.value -> 'addresses', 'null')) a,
+                   lateral (select lower(a.value collate "C"), translate(lower(a.value collate "C"), '.@_+-', '') offset 0) l (address, plain)
+             -- A request may have 1,000 users, so the key of a plain address is computed without a call.
+             where case when l.address ~ '[^a-z0-9.@_+-]|xn--' or octet_length(l.address) > 100
+                        then {{.Schema}}.address_keys(of_tenant, jsonb_build_array(a.value)) && keys
+                        else of_tenant || ' ' || l.plain = any(keys) or of_tenant || ' ' || right(l.plain, 6) = any(keys) end);
         continue when ids = '{}';
 
         ids := array(select jsonb_path_query(nullif({{.Schema}}.find_waiting_opt_outs(array[of_tenant], ids), '')::jsonb, '$[*].user') #>> '{}');
         continue when ids = '{}';
 
         -- If all of a user's requests have ended, her opt-outs are stored or she stays unknown.
-        select array_agg(distinct u.id) filter (where r.waits), array_agg(distinct r.id) into ids, requests
-          from (select max(r.id::text collate "C")::uuid as id, r.new_users, bool_or(r.ended_at is null) as waits
+        select array_agg(distinct u.id) filter (where r.waits), array_agg(distinct r.oldest) || array_agg(distinct r.newest) into ids, requests
+          from (select min(r.id::text collate "C")::uuid as oldest, max(r.id::text collate "C")::uuid as newest, r.new_users,
+                       r.ended_at is null as waits
                   from {{.Schema}}.notice_requests r
                  where array[r.tenant] && array[of_tenant] and jsonb_path_query_array(r.new_users, '$[*].id') ?| ids and r.new_users is not null
-                 group by r.new_users) r,
+                 group by r.new_users, r.ended_at is null) r,
                jsonb_to_recordset(r.new_users) u (id text)
          where u.id = any(ids);
         if ids is not null then
+            requests := array(select distinct unnest(requests));
             return next;
         end if;
     end loop;

@@ -9,10 +9,10 @@
 package suppression
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -36,6 +36,7 @@ type Check struct {
 	Logger     *slog.Logger
 	WarnedAt   *atomic.Pointer[time.Time] // when suppression.not_applied was last logged
 	Canonical  func(channel, address string) string
+	Clean      func(channel, address string) (clean, brokenRule string)
 
 	// International returns the canonical international form of a national phone number, or "". It returns false if the
 	// application's conversion has panicked.
@@ -44,6 +45,9 @@ type Check struct {
 
 // unconvertedWait is how long a job waits whose number could not be converted, and so may be suppressed.
 const unconvertedWait = 10 * time.Second
+
+// signUpWait is how long a job waits after a failed lookup of sign-ups. Each retry may cost its batch a timeout.
+const signUpWait = 5 * time.Second
 
 // Applies implements presend.Check. A user's digest item is exempt, because its digest may go to another address.
 func (Check) Applies(job *store.Claimed) bool {
@@ -248,14 +252,39 @@ func (c Check) userOptOuts(ctx context.Context, found *batchLookup, jobs []*pres
 	return c.Store.UserOptOuts(ctx, c.Pool, filter)
 }
 
-// signUpOptOuts is userOptOuts for the opt-outs that still wait in requests of notify_json.
+// signUpOptOuts is userOptOuts for the opt-outs that still wait in requests of notify_json. A failed lookup is no error, because
+// one tenant's requests must not stop the batch. It defers only jobs that it could have stopped, and no login code.
 func (c Check) signUpOptOuts(ctx context.Context, found *batchLookup, jobs []*presend.Job) ([]store.Suppression, error) {
-	var tenants, addresses []string
+	var indexes []int
+	var claims []*store.Claimed
 	for i, j := range jobs {
-		if !j.Rules.Has(store.RuleSignUpOptOuts) {
+		if j.Rules.Has(store.RuleSignUpOptOuts) && len(found.withoutUser(i, j)) > 0 {
+			indexes = append(indexes, i)
+			claims = append(claims, j.Claimed)
+		}
+	}
+
+	if claims == nil {
+		return nil, nil
+	}
+
+	policies, err := c.Categories.Policies(ctx, claims)
+	if err != nil {
+		return nil, err
+	}
+
+	var tenants, addresses []string
+	var deferrable []*presend.Job
+	for n, i := range indexes {
+		j := jobs[i]
+		exemption := ExemptionOf(j.Priority == store.HighPriority, j.Sensitive, policies[n])
+		if exemption.PassesOptOut(j.Category) {
 			continue
 		}
 
+		if !exemption.LoginCode {
+			deferrable = append(deferrable, j)
+		}
 		for _, address := range found.withoutUser(i, j) {
 			tenants = append(tenants, j.Tenant)
 			addresses = append(addresses, address)
@@ -266,10 +295,53 @@ func (c Check) signUpOptOuts(ctx context.Context, found *batchLookup, jobs []*pr
 		return nil, nil
 	}
 
-	return c.Store.SignUpOptOuts(ctx, c.Pool, tenants, addresses, func(channel, address string) string {
-		number, _ := c.International(channel, address) // a panic must not delay other people's jobs
-		return cmp.Or(number, c.Canonical(channel, address))
-	})
+	lookupCtx, cancel := c.signUpContext(ctx)
+	defer cancel()
+
+	entries, err := c.Store.SignUpOptOuts(lookupCtx, c.Pool, tenants, addresses, c.signUpForm)
+	if err != nil {
+		c.Logger.Warn("worker.gate_failed", "jobs", len(deferrable), "error", store.Describe(err))
+		c.deferOptingOutTenants(ctx, deferrable, tenants)
+	}
+	return entries, nil
+}
+
+// signUpContext limits a read of the sign-ups. Two of them must fit in the batch's timeout, which is at least a second.
+func (c Check) signUpContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	const timeout = 300 * time.Millisecond
+
+	return context.WithTimeout(ctx, timeout+c.Store.Margin)
+}
+
+// signUpForm returns the canonical form of an address in a sign-up, and whether it is valid.
+func (c Check) signUpForm(channel, address string) (string, bool) {
+	// A panic must not delay other people's jobs.
+	if number, _ := c.International(channel, address); number != "" {
+		return number, true
+	}
+
+	_, brokenRule := c.Clean(channel, address)
+	return c.Canonical(channel, address), brokenRule == ""
+}
+
+// deferOptingOutTenants makes those jobs wait whose tenant may have a waiting opt-out.
+func (c Check) deferOptingOutTenants(ctx context.Context, jobs []*presend.Job, tenants []string) {
+	if len(jobs) == 0 {
+		return
+	}
+
+	ctx, cancel := c.signUpContext(ctx)
+	defer cancel()
+
+	if optingOut, err := c.Store.OptingOutTenants(ctx, c.Pool, tenants); err == nil {
+		tenants = optingOut
+	}
+
+	for _, j := range jobs {
+		if j.Action == presend.Pass && slices.Contains(tenants, j.Tenant) {
+			j.Verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForPolicy, Delay: signUpWait}
+		}
+	}
 }
 
 // dropCopies changes the payload of this attempt only. The warning has no address, because erasure could not find it.
