@@ -118,9 +118,6 @@ func startShared() (*devdb.Server, *pgxpool.Pool, error) {
 	if err == nil {
 		err = checkMajor(ctx, admin)
 	}
-	if err == nil && os.Getenv(urlVariable) == "" { // never change the password on somebody's own server
-		err = quickenLogins(ctx, admin)
-	}
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("dbtest: %w", err), server.Stop())
 	}
