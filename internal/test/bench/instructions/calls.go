@@ -41,6 +41,7 @@ type app struct {
 	other   *pgxpool.Pool
 	client  *notifyq.Client
 	people  *users.Client
+	userIDs []string
 	store   *store.Store
 	serial  int
 }
@@ -79,7 +80,7 @@ func openApp(ctx context.Context, url string) (*app, error) {
 	return a, a.openUsers(ctx, set)
 }
 
-// openUsers stores a tenant's user, and a category with a mail and an inbox item.
+// openUsers stores a tenant's users, and a category with a mail and an inbox item.
 func (a *app) openUsers(ctx context.Context, set *templates.Set) error {
 	root, err := users.New(a.other, a.client, users.Config{URL: "https://example.test", Templates: set})
 	if err != nil {
@@ -91,8 +92,15 @@ func (a *app) openUsers(ctx context.Context, set *templates.Set) error {
 		return err
 	}
 
+	audience := make([]users.User, 1000)
+	for i := range audience {
+		id := fmt.Sprint("user", i)
+		audience[i] = users.User{ID: id, Addresses: map[notifyq.Channel]string{notifyq.ChannelEmail: id + "@example.test"}}
+		a.userIDs = append(a.userIDs, id)
+	}
+
 	a.people = root.ForTenant("acme")
-	return a.people.Put(ctx, users.User{ID: "ann", Addresses: map[notifyq.Channel]string{notifyq.ChannelEmail: "ann@example.test"}})
+	return a.people.Put(ctx, audience...)
 }
 
 func (a *app) close() {
@@ -106,7 +114,8 @@ func (a *app) calls() []call {
 		{name: "ScheduleTx", runs: 100, do: a.order(a.scheduleOne)},
 		{name: "ScheduleManyTx of 100", runs: 3, do: a.order(a.schedule(100))},
 		{name: "ScheduleManyTx of 1000", runs: 1, do: a.order(a.schedule(1000))},
-		{name: "Notify", runs: 50, do: a.order(a.notify)},
+		{name: "Notify", runs: 50, do: a.order(a.notify(1))},
+		{name: "Notify of 1000", runs: 1, do: a.order(a.notify(1000))},
 		{name: "PublishTx", runs: 100, do: a.order(a.publishOne)},
 		{name: "PublishManyTx of 100", runs: 3, do: a.order(a.publish(100))},
 		{name: "PublishManyTx of 1000", runs: 1, do: a.order(a.publish(1000))},
@@ -184,15 +193,17 @@ func (a *app) schedule(count int) write {
 	}
 }
 
-func (a *app) notify(ctx context.Context, tx pgx.Tx) error {
-	a.serial++
-	_, err := a.people.In(tx).Notify(ctx, users.Notice{
-		Key:      fmt.Sprint("order-", a.serial),
-		Category: "orders",
-		To:       []string{"ann"},
-		Data:     []byte(`{"total":1999}`),
-	})
-	return err
+func (a *app) notify(count int) write {
+	return func(ctx context.Context, tx pgx.Tx) error {
+		a.serial++
+		_, err := a.people.In(tx).Notify(ctx, users.Notice{
+			Key:      fmt.Sprint("order-", a.serial),
+			Category: "orders",
+			To:       a.userIDs[:count],
+			Data:     []byte(`{"total":1999}`),
+		})
+		return err
+	}
 }
 
 func (a *app) publishOne(ctx context.Context, tx pgx.Tx) error {
@@ -225,7 +236,7 @@ func (a *app) send(count int) func(context.Context) error {
 			return fmt.Errorf("claimed %d jobs instead of %d", len(jobs), count)
 		}
 
-		var batch store.Batch
+		batch := store.Batch{Events: true}
 		for _, job := range jobs {
 			batch.Sent = append(batch.Sent, store.Sent{ID: job.ID, Token: by.Token, Location: job.Location})
 		}
