@@ -19,6 +19,8 @@ func TestSystemLongWaitAfterUnansweredCallsIsLoggedAndExplained(t *testing.T) {
 	s.startWorker()
 	logged := s.logs.awaitJob(t, "job.long_wait", id)
 	require.Greater(t, logged.attrs["delayMs"], (22 * time.Hour).Milliseconds())
+
+	s.awaitRowCount("@notification_queue where next_attempt_at > now() + interval '22 hours'", 1) // the entry precedes the commit
 	explained, err := s.client.Explain(t.Context(), id)
 	require.NoError(t, err)
 	require.Equal(t, "notifyq send-now "+id.String(), explained.Causes[0].Command)

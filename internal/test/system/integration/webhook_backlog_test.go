@@ -106,7 +106,7 @@ func TestLargeBodiesOfOneTenantsSilentEndpointsLeaveMemoryForOthers(t *testing.T
 	h.burst("noisy", 10, `{"a":"`+strings.Repeat("x", notifyq.MaxWebhookDataBytes)+`"}`)
 
 	w := h.worker()
-	h.awaitRequests("hang", 100)
+	h.awaitRequests("hang", 96) // all that the shared memory holds
 	for i := range 3 {
 		h.sendWebhook("acme", paid("{}"))
 		h.awaitRequests("crm", i+1)
