@@ -177,6 +177,8 @@ func (t trial) oneClick(ctx context.Context) error {
 }
 
 // newSchema compares NewSchema with the migrations.
+//
+//nolint:contextcheck // NewSchema takes its context from the test
 func (t trial) newSchema(ctx context.Context) error {
 	runMigrations := func() error {
 		return errorOf(migrate.Up(ctx, t.pool, migrate.Options{Schema: "s" + strings.ToLower(rand.Text()), Logger: logger}))
