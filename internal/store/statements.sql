@@ -5310,7 +5310,7 @@ select (select e.order_key from "notifyq".outbox_events e where e.order_key is n
 select count(*) > 0 from (
     select from "notifyq".webhook_deliveries e where e.endpoint_id = $1 and e.topic in ('notification.sent', 'notification.failed', 'notification.dead_lettered', 'notification.delivered', 'notification.bounced', 'notification.complained', 'notification.dropped', 'request.finished', 'suppression.added', 'suppression.removed')
        and num_nonnulls(e.published_at, e.parked_at) = 0
-     order by e.topic limit 1) e;
+     order by e.topic collate "C" limit 1) e;
 
 -- name: store.hasRecentEventsSQL
 select exists (select from (select e.tenant from "notifyq".outbox_events e order by e.id desc limit $2) e where e.tenant = $1);

@@ -220,7 +220,7 @@ var pendingOwnSQL = `e.topic in ('` + strings.Join(slices.DeleteFunc(topics.ForT
 var hasPendingOwnSQL = register(`
 select count(*) > 0 from (
     select from @webhook_deliveries e where e.endpoint_id = $1 and ` + pendingOwnSQL + `
-     order by e.topic limit 1) e`)
+     order by e.topic collate "C" limit 1) e`)
 
 // HasPendingOwnEvent reports whether an endpoint has a pending delivery of one of notifyq's events, other than a test.
 func (s *Store) HasPendingOwnEvent(ctx context.Context, q Querier, endpoint string) (found bool, err error) {
