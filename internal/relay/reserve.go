@@ -140,8 +140,18 @@ func (p *claimPlan) grant(candidates []candidate, reserve reserve, free int) {
 		grant.slots -= c.part.Limit
 		free -= c.part.Limit
 
+		p.raiseByteLimits(c.large)
 		p.add(c.part)
 		p.grants[c.part.Endpoint] = kind
+	}
+}
+
+// raiseByteLimits makes room for a granted body. The claim counts it first, and would otherwise leave out one of the planned lanes.
+func (p *claimPlan) raiseByteLimits(bytes int) {
+	for i := range p.parts {
+		if p.parts[i].Bytes > 0 {
+			p.parts[i].Bytes += bytes
+		}
 	}
 }
 

@@ -153,6 +153,21 @@ func TestGrantServesOneLaneWithLargeBodiesInAClaim(t *testing.T) {
 	require.Equal(t, []store.DeliveryLane{{Endpoint: "medium", Limit: 1, Bytes: grantBytes}}, plan.parts)
 }
 
+func TestGrantTakesNoBytesFromTheSharedPart(t *testing.T) {
+	t.Parallel()
+	const large = 250_000
+	of := func(name string) candidate {
+		return candidate{lane: &lane{}, part: store.DeliveryLane{Endpoint: name, Limit: 1}, large: large}
+	}
+
+	var plan claimPlan
+	left := plan.share([]candidate{of("first"), of("second")}, budget{slots: 10, bytes: large})
+	plan.grant(left, reserve{grants: [grantKinds]budget{otherGrant: {slots: 6, bytes: grantBytes}}}, 500)
+
+	want := []store.DeliveryLane{{Endpoint: "first", Limit: 1, Bytes: 2 * large}, {Endpoint: "second", Limit: 1, Bytes: grantBytes}}
+	require.Equal(t, want, plan.parts)
+}
+
 func TestSilentEndpointsAllGetTheirTurn(t *testing.T) {
 	t.Parallel()
 	c := newCrowd()
