@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -40,6 +41,8 @@ type database struct {
 	schemaPool
 	name string
 	url  string
+
+	sessions atomic.Pointer[sessions] // an earlier test's, or nil
 }
 
 // databasePool lends each running test a database. A schema is not enough, because recipient locks, plan invalidation and
@@ -167,7 +170,7 @@ func (p *databasePool) create(ctx context.Context, template string, options ...s
 }
 
 func (p *databasePool) drop(ctx context.Context, d *database) error {
-	d.admin.Close()
+	d.disconnect()
 	_, err := p.root.admin.Exec(ctx, "drop database "+d.name+" with (force)")
 	return err
 }
@@ -186,7 +189,7 @@ func (p *databasePool) dropIdle(ctx context.Context) error {
 
 func (p *databasePool) disconnect() {
 	for _, d := range p.idle {
-		d.admin.Close()
+		d.disconnect()
 	}
-	p.root.admin.Close()
+	p.root.disconnect()
 }

@@ -50,7 +50,7 @@ func New(t testing.TB) *DB {
 		}
 	})
 
-	db := newDB(t, d.url, s.name, d.admin)
+	db := d.open(t, s.name)
 	if d.citus {
 		db.node = db.connectToNode(t)
 	}

@@ -37,6 +37,7 @@ func TestEveryTestHasASchemaOfItsOwnAndLeavesNone(t *testing.T) {
 		version, err := schema.Check(t.Context(), first.Pool, first.Schema)
 		require.NoError(t, err)
 		require.Equal(t, schema.Version, version)
+		require.NoError(t, second.Pool.Ping(t.Context()))
 	})
 	admin, err := connect(t.Context(), first.URL)
 	require.NoError(t, err)
@@ -45,7 +46,7 @@ func TestEveryTestHasASchemaOfItsOwnAndLeavesNone(t *testing.T) {
 	err = admin.QueryRow(t.Context(), "select count(*) from pg_namespace where nspname = $1", first.Schema).Scan(&left)
 	require.NoError(t, err)
 	require.Zero(t, left)
-	require.Error(t, first.Pool.Ping(t.Context()), "the pool is closed")
+	require.Error(t, first.Pool.Ping(t.Context()), "the pool is closed, because only the second is kept for the next test")
 }
 
 func TestRunningTestsShareNoAdvisoryLock(t *testing.T) {

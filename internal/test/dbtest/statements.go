@@ -127,15 +127,27 @@ func CheckStatements(t testing.TB) pgx.QueryTracer {
 		return nil
 	}
 
-	c := &statementChecker{declared: declaredStatements(t), undeclared: map[string]string{}}
-	t.Cleanup(func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		for sql, sender := range c.undeclared {
-			t.Errorf("%s sent a statement that is not in %s. Declare it and regenerate that file:\n%s", sender, statementsFile, sql)
-		}
-	})
+	c := newStatementChecker(t)
+	t.Cleanup(func() { c.report(t) })
 	return c
+}
+
+func newStatementChecker(t testing.TB) *statementChecker {
+	t.Helper()
+	return &statementChecker{declared: declaredStatements(t), undeclared: map[string]string{}}
+}
+
+// report fails t for each undeclared statement, and then forgets all statements.
+func (c *statementChecker) report(t testing.TB) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	for sql, sender := range c.undeclared {
+		t.Errorf("%s sent a statement that is not in %s. Declare it and regenerate that file:\n%s", sender, statementsFile, sql)
+	}
+
+	clear(c.undeclared)
+	c.accepted.Clear()
 }
 
 func (c *statementChecker) check(sql string) {
