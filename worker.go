@@ -394,7 +394,7 @@ func drainError(stuck []uuid.UUID, unrecorded int) error {
 	const maxNamed = 10
 	named := uuid.UUIDs(stuck[:min(len(stuck), maxNamed)])
 
-	return fmt.Errorf("%w: %d deliveries still running (%s), %d outcomes not recorded",
+	return fmt.Errorf("%w: %d attempts still running (%s), %d outcomes not recorded",
 		ErrDrainTimeout, len(stuck), strings.Join(named.Strings(), ", "), unrecorded)
 }
 
@@ -518,6 +518,11 @@ func (w *Worker) backgroundCall(ctx context.Context, call func(ctx context.Conte
 
 // newEntry returns the worker's row in the worker list.
 func (w *Worker) newEntry(cfg *engine.Config) *heartbeat.Entry {
+	var settings []registration.Setting
+	if !testmode.Get(&w.cfg).DisableHeartbeat { // the fingerprint of each secret takes 15 ms
+		settings = append(w.settings(), w.allowed.Settings(channelNames(cfg.Channels))...)
+	}
+
 	return heartbeat.New(heartbeat.Config{
 		Store:        w.store,
 		Pool:         cfg.Pool,
@@ -527,7 +532,7 @@ func (w *Worker) newEntry(cfg *engine.Config) *heartbeat.Entry {
 		Version:      buildinfo.Version(),
 		Channels:     channelNames(cfg.Channels),
 		Hooks:        cfg.RegisteredHooks(),
-		Settings:     append(w.settings(), w.allowed.Settings(channelNames(cfg.Channels))...),
+		Settings:     settings,
 		Routing:      w.relay.routingMonitor(),
 		Events:       w.cfg.RecordEvents,
 		CheckEvery:   min(10*w.cfg.RecoveryInterval, store.HeartbeatInterval),
