@@ -673,14 +673,14 @@ select set_config('statement_timeout', '0', true), set_config('synchronous_commi
 select set_config('statement_timeout', '0', true), set_config('synchronous_commit', 'off', true), set_config('transaction_timeout', '0', true);
 
 -- name: store.asyncWritePrelude.before17
-select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+select num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true), set_config('synchronous_commit', 'off', true);
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true)), set_config('statement_timeout', '0', true), set_config('synchronous_commit', 'off', true);
 
 -- name: store.asyncWritePrelude.since17
-select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+select num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true), set_config('synchronous_commit', 'off', true), set_config('transaction_timeout', '0', true);
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true)), set_config('statement_timeout', '0', true), set_config('synchronous_commit', 'off', true), set_config('transaction_timeout', '0', true);
 
 -- name: store.attemptedSinceSQL
 select j.id, later.started_at <= $2, coalesce(left(earlier.error, $3::integer), ''), coalesce(earlier.error_code, '')
@@ -4840,9 +4840,9 @@ select min(e.created_at) filter (where e.failure_count < $2)
          order by e.next_attempt_at, e.id limit $1) e;
 
 -- name: store.forcePlansSQL
-select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+select num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true);
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true));
 
 -- name: store.forceSettingsSQL
 select num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
@@ -8496,14 +8496,14 @@ select pg_is_in_recovery(),
   from pg_settings s where s.name = 'default_transaction_read_only';
 
 -- name: store.readPrelude.before17
-select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+select num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true);
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true));
 
 -- name: store.readPrelude.since17
-select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+select num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true);
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true));
 
 -- name: store.readRequestsSQL
 select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.group_name, ''), n.priority, n.replaces, n.user_ids,
@@ -8652,21 +8652,21 @@ update "notifyq".notification_outcomes o set repeated_at = greatest(o.repeated_a
 returning o.id;
 
 -- name: store.recordingPrelude.before17
-select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+select num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true)), set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
                           else current_setting('synchronous_commit') end, true), set_config('lock_timeout', '200', true);
 
 -- name: store.recordingPrelude.since17
-select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+select num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true)), set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
                           else current_setting('synchronous_commit') end, true), set_config('lock_timeout', '200', true), set_config('transaction_timeout', '0', true);
 
 -- name: store.recordingSQL
-select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+select num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true)), set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
                           else current_setting('synchronous_commit') end, true), set_config('lock_timeout', '200', true);
 
 -- name: store.recoverSQL
@@ -12029,14 +12029,14 @@ delete from "notifyq".suppressions s using unnest($1::uuid[], $2::timestamptz[])
  where s.id = any(array[x.id]) and s.created_at is not distinct from x.created_at and s.repeated_at is null;
 
 -- name: store.workerReadPrelude.before17
-select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+select num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true);
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true)), set_config('statement_timeout', '0', true);
 
 -- name: store.workerReadPrelude.since17
-select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+select num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true), set_config('transaction_timeout', '0', true);
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true)), set_config('statement_timeout', '0', true), set_config('transaction_timeout', '0', true);
 
 -- name: store.workersSQL
 with
@@ -12073,15 +12073,15 @@ select statement_timestamp(), pg_catalog.pg_is_in_recovery() or current_setting(
        coalesce(has_table_privilege(to_regclass('"notifyq".notice_requests'), 'select'), false);
 
 -- name: store.writePrelude.before17
-select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+select num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true)), set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
                           else current_setting('synchronous_commit') end, true);
 
 -- name: store.writePrelude.since17
-select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+select num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true)), set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
                           else current_setting('synchronous_commit') end, true), set_config('transaction_timeout', '0', true);
 
 -- name: store.writeProcessSQL

@@ -70,7 +70,9 @@ const (
 // Plans do not depend on parameters, so they are generic and cached. Replanning the claim and record statements took a
 // tenth of the server's time at 100 jobs per second. The settings are transaction-local, so they are safe with
 // PgBouncer. A caller's transaction gets them only for one statement or Unit; see queryWithForcedPlan.
-const forcePlansSQL = `select ` + planSettingsSQL
+//
+// It returns one number, because the settings' values would be a seventh of an idle worker's traffic.
+const forcePlansSQL = `select num_nonnulls(` + planSettingsSQL + `)`
 
 const planSettingsSQL = `set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
