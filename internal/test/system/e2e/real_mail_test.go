@@ -196,14 +196,15 @@ func refusedClientSuppressesNobody(t *testing.T, h *mailHost) {
 		until(t, user+" has the mail", func() bool { return strings.Contains(h.read("kept/"+user), id) })
 	}
 	require.Contains(t, *c.ends(c.mailTo("gone"), "FAILED").LastError, "550 Invalid recipient")
-	c.requireOnlySuppressed("gone")
+	c.requireOnlySuppressed("gone", "FAILED")
 }
 
 // requireOnlySuppressed waits for a suppression, and checks that it stops mail to this user and that there is no other.
-func (c *caller) requireOnlySuppressed(user string) {
+// The stopped job is FAILED after a refusal, and CANCELLED after a bounce.
+func (c *caller) requireOnlySuppressed(user, status string) {
 	c.t.Helper()
 	until(c.t, "an address is suppressed", func() bool { return len(c.suppressedAddresses()) > 0 })
-	c.ends(c.mailTo(user), "CANCELLED")
+	require.Equal(c.t, "suppressed", *c.ends(c.mailTo(user), status).Reason)
 	require.Equal(c.t, []string{user + "@example.com"}, c.suppressedAddresses())
 }
 
@@ -233,7 +234,7 @@ func aliasReadsBounces(t *testing.T, h *mailHost) {
 	c := s.as(owner)
 	c.awaitBounce(c.mailTo("full"))
 	c.awaitBounce(c.mailTo("left"))
-	c.requireOnlySuppressed("left")
+	c.requireOnlySuppressed("left", "CANCELLED")
 	h.awaitMail("ann", 2) // the second target
 }
 
@@ -268,7 +269,7 @@ func fetchmailReadsBounces(t *testing.T, h *mailHost) {
 	require.Contains(t, printed, "0 stored, 0 already known, 1 skipped")
 	c.awaitBounce(full)
 	c.awaitBounce(left)
-	c.requireOnlySuppressed("left")
+	c.requireOnlySuppressed("left", "CANCELLED")
 
 	require.Contains(t, fetch(s.api, "|| echo exit code $?", 0), "exit code 1")
 	printed = fetch(s.api, "--all", 0)
@@ -294,7 +295,7 @@ func openSMTPDBounceIsRead(t *testing.T, h *mailHost) {
 	h.installCLI(s.api.base())
 	require.Contains(t, h.shell("./notifyq bounce -url "+s.api.base()+" -key-file token <kept/no-reply"), "1 stored")
 	require.Contains(t, c.get("/notifications/"+id+"/history").want(http.StatusOK).body, "User unknown")
-	c.requireOnlySuppressed("gone")
+	c.requireOnlySuppressed("gone", "CANCELLED")
 }
 
 func openDKIMSignsOneClick(t *testing.T, h *mailHost) {
