@@ -26,11 +26,11 @@ var (
 var (
 	lockUnchangedOutcomeSQL = register(`
 select true from @notification_outcomes o
- where o.id = $1 and ($2::text is null or o.tenant is not distinct from $2) and o.finished_at <= $3 for update`)
+ where o.id = $1 and ($2::text is null or greatest(o.tenant) = $2) and o.finished_at <= $3 for update`)
 
 	lockUnchangedRedriveSQL = register(`
 select true from @redrives r
- where r.id = $1 and ($2::text is null or r.owner is not distinct from $2) and r.changed_at <= $3 for update`)
+ where r.id = $1 and ($2::text is null or greatest(r.owner) = $2) and r.changed_at <= $3 for update`)
 )
 
 // LockFinishedJob returns ErrStale unless the job had finished by asOf, and was not redriven since. A zero asOf skips the check.
@@ -60,7 +60,7 @@ func (s *Store) lockUnchanged(ctx context.Context, tx Querier, st statement, id 
 
 var (
 	lockQueuedJobSQL = register(`
-select true from @notification_queue q where q.id = $1 and ($2::text is null or q.tenant is not distinct from $2) for update`)
+select true from @notification_queue q where q.id = $1 and ($2::text is null or greatest(q.tenant) = $2) for update`)
 
 	sentNowSinceSQL = register(`select true from @operations o where o.job_id = $1 and o.id > $2 and o.what = 'send_now' limit 1`)
 )
@@ -196,7 +196,7 @@ var lockRedriveStartsSQL = register(`select pg_advisory_xact_lock(hashtextextend
 // The ID bounds the scan. It has the start's time, rounded to a millisecond.
 var redrivesSinceSQL = register(`
 select ` + redriveColumns + ` from @redrives r
- where r.id >= $2 and r.started_at >= $3 and ($1::text is null or r.owner is not distinct from $1) order by r.id`)
+ where r.id >= $2 and r.started_at >= $3 and ($1::text is null or greatest(r.owner) = $1) order by r.id`)
 
 // LockRedriveStart returns ErrStale if a redrive that may have the same jobs was started since asOf. It returns ErrNoEffect if no
 // job is left. A zero asOf skips the check.

@@ -187,7 +187,7 @@ func (e *Erasure) renderScan(s *Store, sql, after string) string {
 		scan = userScan("$1", "$2")
 	}
 
-	filters := ` and ($2::text is null or x.tenant is not distinct from $2) and ($3::text is null or x.channel = $3)`
+	filters := ` and ($2::text is null or greatest(x.tenant) = $2) and ($3::text is null or x.channel = $3)`
 	if !e.Before.IsZero() {
 		filters += ` and (x.id < '` + FirstIDAt(e.Before).String() + `') is true`
 	}

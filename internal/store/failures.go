@@ -51,7 +51,7 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
        ` + fallbackEndedSQL + `,
        o.reason is not distinct from 'not_allowed', ` + onOwnAccountSQL("o") + `
   from (select x.* from {latest} limit $3) o
-  join @notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1)
+  join @notifications n on n.id = any(array[o.id]) and ($1::text is null or greatest(n.tenant) = $1)
  where ($5::timestamptz is null or o.finished_at > $5 or ` + hasFallbacksSQL + `)
    and ($5 is null or greatest(o.finished_at, ` + fallbackEndedSQL + `) > $5)`
 

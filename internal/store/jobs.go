@@ -87,11 +87,11 @@ const joinJobStateSQL = `
   left join @notification_queue q on q.id = any(array[n.id])
   left join @notification_outcomes o on o.id = any(array[n.id])`
 
-// IS NOT DISTINCT FROM cannot use an index, which stops the planner from scanning all of a tenant's jobs.
+// GREATEST cannot use an index, which stops the planner from scanning all of a tenant's jobs.
 var jobsSQL = register(`
 select` + jobColumns + `
   from @notifications n` + joinJobStateSQL + `
- where n.id = any($1::uuid[]) and ($2::text is null or n.tenant is not distinct from $2)`)
+ where n.id = any($1::uuid[]) and ($2::text is null or greatest(n.tenant) = $2)`)
 
 var jobByKeySQL = register(`
 select` + jobColumns + `
@@ -455,7 +455,7 @@ func (s *Store) JobEvents(
 
 var auditRevealSQL = register(`
 with seen as materialized (
-    select n.tenant, n.id from @notifications n where n.id = $1 and ($2::text is null or n.tenant is not distinct from $2)
+    select n.tenant, n.id from @notifications n where n.id = $1 and ($2::text is null or greatest(n.tenant) = $2)
 )
 insert into @operations (id, what, tenant, job_id, actor, reason) overriding system value
 select {operation_id}, 'reveal', tenant, id, $3, $4 from seen`)

@@ -266,7 +266,7 @@ const (
 )
 
 // Scans one index in order, looks up each ID's rows and stops when the page is full. OFFSET 0 forces individual
-// lookups; as a join, 5,000 entries took seconds on unanalyzed tables. IS NOT DISTINCT FROM avoids the tenant index,
+// lookups; as a join, 5,000 entries took seconds on unanalyzed tables. GREATEST avoids the tenant index,
 // which was scanned for each ID. See indexScan for how the index is forced.
 //
 // If the page is not full, every row includes the last entry scanned, and a placeholder row carries it if nothing
@@ -279,13 +279,13 @@ with job as materialized (
          select` + jobColumns + `
            from @notifications n` + joinJobStateSQL + `
           where n.id = page.id
-            and ($4::text is null or n.tenant is not distinct from $4)
-            and ($5::text is null or {recipient} is not distinct from $5)
+            and ($4::text is null or greatest(n.tenant) = $4)
+            and ($5::text is null or greatest({recipient}) = $5)
             and ($6::smallint is null or coalesce(o.status, q.status) = $6) and ($7::text is null or n.channel = $7)
             and ($8::text is null or concat(o.last_error, q.last_error, o.error_code, q.error_code, o.reason, o.warning) collate "C" ilike $8)
-            and ($9::text[] is null or o.provider_id = any($9)) and ($10::text is null or n.group_name is not distinct from $10)
+            and ($9::text[] is null or o.provider_id = any($9)) and ($10::text is null or greatest(n.group_name) = $10)
             and ($11::text is null or n.category = $11) and ($12::text is null or n.delivery_state = $12)
-            and ($13::text is null or n.user_id is not distinct from $13) and ($14::timestamptz is null or n.scheduled_at <= $14)
+            and ($13::text is null or greatest(n.user_id) = $13) and ($14::timestamptz is null or n.scheduled_at <= $14)
             and (not $15::boolean or n.category is null) and $16::smallint in (0, n.priority)
          offset 0) found
      where page.candidate

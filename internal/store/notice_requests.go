@@ -178,7 +178,7 @@ update @notice_requests r set postponed = false, next_attempt_at = alike.now
           from (select p.id, p.tenant, p.last_error, p.failures from @notice_requests p where p.ended_at is null and p.postponed
                  order by p.next_attempt_at limit 20000) p
          cross join lateral (select r.id from @notice_requests r
-                              where r.id = p.id and r.postponed is not distinct from true for update skip locked) r
+                              where r.id = p.id and greatest(r.postponed) for update skip locked) r
          where p.tenant = $1 and p.last_error = $2 and p.failures = 0 limit 2) alike
  where r.id = any(array[alike.id])`)
 

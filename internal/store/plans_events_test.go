@@ -247,7 +247,7 @@ func TestSystemPlansOfAFailingTopic(t *testing.T) {
 	}
 
 	plans := map[string]planned{
-		"health":       plan(failedTopicsSQL, []any{0, 3, topicPageSize, planBatch}, 0, failed),
+		"health":       plan(failedTopicsSQL, []any{0, 3, topicPageSize, planBatch}, 1, failed), // an ordered aggregate
 		"small topic":  plan(failedIDsSQL, []any{start, planBatch, "small"}, 1, failed),
 		"large topic":  plan(failedIDsSQL, []any{pgUUID(first), planBatch, "failing"}, 1, failed),
 		"list":         plan(failingSQL, []any{start, planBatch, "small", untaken}, 3, failed, byTopic, byID),

@@ -46,6 +46,13 @@ func looked(plan dbtest.Plan) (rows int) {
 	return rows
 }
 
+func scannedPages(plan dbtest.Plan) (pages int) {
+	for _, n := range plan.Scans() {
+		pages += n.Hit + n.Read
+	}
+	return pages
+}
+
 // checkStale runs a statement again as if the queue had been analyzed while empty. It may cost twice as much.
 func (p *planTables) checkStale(t *testing.T, s planned, mode string, analyzed dbtest.Plan) {
 	t.Helper()
@@ -63,7 +70,10 @@ func (p *planTables) checkStale(t *testing.T, s planned, mode string, analyzed d
 		plan := p.explain(t, s, mode)
 		const plans = "with stale statistics:\n%s\nanalyzed:\n%s"
 		require.LessOrEqual(t, looked(plan), maxRows, plans, plan, analyzed)
-		if plan.Pages() > maxPages {
+
+		// An update's own pages depend on the room that earlier runs left in the table, and not on its plan.
+		readsMore := s.function || scannedPages(plan) > 2*scannedPages(analyzed)+margin
+		if readsMore && plan.Pages() > maxPages {
 			require.LessOrEqual(t, p.pages(t, s, mode), maxPages, plans, plan, analyzed)
 		}
 	}

@@ -32,7 +32,7 @@ type planned struct {
 	// bounds maps an index to text that its index condition must contain.
 	bounds    map[string]string
 	indexScan string // for a list, the index to scan; replaces reads and bounds
-	sorts     int    // sorts of table rows
+	sorts     int    // maximum sorts of table rows; newer servers need fewer
 	most      int    // maximum rows per scan; 0: twice the batch
 	walks     bool   // it also reads the dead rows that a held snapshot keeps
 	pages     int    // maximum pages read; 0: no limit of its own
@@ -89,7 +89,7 @@ func (p *planTables) checkOne(t *testing.T, s planned, mode string) {
 
 func (p *planTables) requireIndexes(t *testing.T, s planned, plan dbtest.Plan) {
 	t.Helper()
-	require.Equal(t, s.sorts, plan.Sorts(), "sorts in\n%s", plan)
+	require.LessOrEqual(t, plan.Sorts(), s.sorts, "sorts in\n%s", plan)
 	if s.indexScan != "" {
 		requireWalk(t, plan, s.indexScan)
 		return

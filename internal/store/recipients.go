@@ -204,7 +204,7 @@ var namedFormsSQL = register(`
 select distinct on (n.recipient_key) n.recipient_key, n.recipient
   from @notifications n
  where n.recipient_key like '%>' and lower(split_part(n.recipient_key, '<', -1)) = $1::text || '>'
-   and ($2::text is null or n.tenant is not distinct from $2)
+   and ($2::text is null or greatest(n.tenant) = $2)
  order by n.recipient_key`)
 
 // NamedForms returns the stored keys that consist of a display name and the given lower-case address.

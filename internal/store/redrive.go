@@ -104,7 +104,7 @@ type Bulk struct {
 
 // redrivableSQL is the condition that outcome o and notification n must meet for a bulk redrive.
 const redrivableSQL = `
-       o.status + 0 = $1 and o.status + 0 in ({redrivable}) and ($2::text is null or o.tenant is not distinct from $2)
+       o.status + 0 = $1 and o.status + 0 in ({redrivable}) and ($2::text is null or greatest(o.tenant) = $2)
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)

@@ -735,14 +735,14 @@ values (((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + 
 
 -- name: store.auditRevealSQL
 with seen as materialized (
-    select n.tenant, n.id from "notifyq".notifications n where n.id = $1 and ($2::text is null or n.tenant is not distinct from $2)
+    select n.tenant, n.id from "notifyq".notifications n where n.id = $1 and ($2::text is null or greatest(n.tenant) = $2)
 )
 insert into "notifyq".operations (id, what, tenant, job_id, actor, reason) overriding system value
 select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'reveal', tenant, id, $3, $4 from seen;
 
 -- name: store.auditRevealSQL on Citus
 with seen as materialized (
-    select n.tenant, n.id from "notifyq".notifications n where n.id = $1 and ($2::text is null or n.tenant is not distinct from $2)
+    select n.tenant, n.id from "notifyq".notifications n where n.id = $1 and ($2::text is null or greatest(n.tenant) = $2)
 )
 insert into "notifyq".operations (id, what, tenant, job_id, actor, reason) overriding system value
 select ((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047), 'reveal', tenant, id, $3, $4 from seen
@@ -3857,7 +3857,7 @@ delete from "notifyq".holds h where h.kind = $1 and h.job_id = any($2::uuid[]);
 delete from "notifyq".holds h where h.recipient = $1 and ($2::text is null or h.tenant = $2);
 
 -- name: store.eraseOptOutsSQL
-update "notifyq".suppressions s set address = null, code = null, job_id = null where s.address_hash = any($1::bigint[]) and ($2::text is null or s.tenant is not distinct from $2);
+update "notifyq".suppressions s set address = null, code = null, job_id = null where s.address_hash = any($1::bigint[]) and ($2::text is null or greatest(s.tenant) = $2);
 
 -- name: store.erasePrimariesSQL
 update "notifyq".notifications p set request_fingerprint = ''
@@ -3910,7 +3910,7 @@ update "notifyq".notice_requests r
 delete from "notifyq".outbox_events e where e.recipient_key = any($1::text[]) and ($2::text is null or e.tenant = $2);
 
 -- name: store.eraseUndeliverableSQL
-delete from "notifyq".suppressions s where s.address_hash = any($1::bigint[]) and ($2::text is null or s.tenant is not distinct from $2) and s.reason in ('bounce', 'invalid');
+delete from "notifyq".suppressions s where s.address_hash = any($1::bigint[]) and ($2::text is null or greatest(s.tenant) = $2) and s.reason in ('bounce', 'invalid');
 
 -- name: store.eraseUsageSQL
 delete from "notifyq".category_usage u where u.job_id = any($1::uuid[]);
@@ -4596,7 +4596,7 @@ with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timest
                            from "notifyq".notification_outcomes o join "notifyq".notifications n on n.id = any(array[o.id])
                           where o.id = page.id and ($8::text is null or n.channel = $8) and ($9::timestamptz is null or o.finished_at < $9)
                             and ($10::timestamptz is null or o.finished_at <= $10) and
-       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
+       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or greatest(o.tenant) = $2)
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
@@ -4626,7 +4626,7 @@ with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timest
                            from "notifyq".notification_outcomes o join "notifyq".notifications n on n.id = any(array[o.id])
                           where o.id = page.id and ($8::text is null or n.channel = $8) and ($9::timestamptz is null or o.finished_at < $9)
                             and ($10::timestamptz is null or o.finished_at <= $10) and
-       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
+       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or greatest(o.tenant) = $2)
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
@@ -6360,7 +6360,7 @@ select
   from "notifyq".notifications n
   left join "notifyq".notification_queue q on q.id = any(array[n.id])
   left join "notifyq".notification_outcomes o on o.id = any(array[n.id])
- where n.id = any($1::uuid[]) and ($2::text is null or n.tenant is not distinct from $2);
+ where n.id = any($1::uuid[]) and ($2::text is null or greatest(n.tenant) = $2);
 
 -- name: store.joinWaitlistSQL
 with mine as materialized (
@@ -6486,7 +6486,7 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
        case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end,
        o.reason is not distinct from 'not_allowed', (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(o.error_code, '') = 'own_account_failing')
   from (select x.* from "notifyq".notification_outcomes x where x.tenant = any(array[$1]) and (x.status, x.id) < ($2, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= $2 and x.status <> 2 order by x.tenant desc, x.status desc, x.id desc limit $3) o
-  join "notifyq".notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1)
+  join "notifyq".notifications n on n.id = any(array[o.id]) and ($1::text is null or greatest(n.tenant) = $1)
  where ($5::timestamptz is null or o.finished_at > $5 or (select true from "notifyq".notifications k where k.idempotency_key >= 'fallback:' and k.idempotency_key < 'fallback;'
          order by k.idempotency_key limit 1))
    and ($5 is null or greatest(o.finished_at, case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end) > $5);
@@ -6506,7 +6506,7 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
        case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end,
        o.reason is not distinct from 'not_allowed', (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(o.error_code, '') = 'own_account_failing')
   from (select x.* from "notifyq".notification_outcomes x where (x.status, x.id) < ($2, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= $2 and x.status <> 2 order by x.status desc, x.id desc limit $3) o
-  join "notifyq".notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1)
+  join "notifyq".notifications n on n.id = any(array[o.id]) and ($1::text is null or greatest(n.tenant) = $1)
  where ($5::timestamptz is null or o.finished_at > $5 or (select true from "notifyq".notifications k where k.idempotency_key >= 'fallback:' and k.idempotency_key < 'fallback;'
          order by k.idempotency_key limit 1))
    and ($5 is null or greatest(o.finished_at, case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end) > $5);
@@ -6566,13 +6566,13 @@ with job as materialized (
   left join "notifyq".notification_queue q on q.id = any(array[n.id])
   left join "notifyq".notification_outcomes o on o.id = any(array[n.id])
           where n.id = page.id
-            and ($4::text is null or n.tenant is not distinct from $4)
-            and ($5::text is null or {recipient} is not distinct from $5)
+            and ($4::text is null or greatest(n.tenant) = $4)
+            and ($5::text is null or greatest({recipient}) = $5)
             and ($6::smallint is null or coalesce(o.status, q.status) = $6) and ($7::text is null or n.channel = $7)
             and ($8::text is null or concat(o.last_error, q.last_error, o.error_code, q.error_code, o.reason, o.warning) collate "C" ilike $8)
-            and ($9::text[] is null or o.provider_id = any($9)) and ($10::text is null or n.group_name is not distinct from $10)
+            and ($9::text[] is null or o.provider_id = any($9)) and ($10::text is null or greatest(n.group_name) = $10)
             and ($11::text is null or n.category = $11) and ($12::text is null or n.delivery_state = $12)
-            and ($13::text is null or n.user_id is not distinct from $13) and ($14::timestamptz is null or n.scheduled_at <= $14)
+            and ($13::text is null or greatest(n.user_id) = $13) and ($14::timestamptz is null or n.scheduled_at <= $14)
             and (not $15::boolean or n.category is null) and $16::smallint in (0, n.priority)
          offset 0) found
      where page.candidate
@@ -6715,7 +6715,7 @@ select p.step, p.after_at, p.after_id, p.actor
 select n.id from "notifyq".notifications n where n.tenant = any(array[$1::text]) and n.tenant <> '' and n.id > $2 order by n.tenant, n.id limit $3 for update;
 
 -- name: store.lockQueuedJobSQL
-select true from "notifyq".notification_queue q where q.id = $1 and ($2::text is null or q.tenant is not distinct from $2) for update;
+select true from "notifyq".notification_queue q where q.id = $1 and ($2::text is null or greatest(q.tenant) = $2) for update;
 
 -- name: store.lockRecipientSQL
 select n.recipient from "notifyq".notifications n where n.id = $1::uuid for key share;
@@ -6771,11 +6771,11 @@ select set_config('lock_timeout', $1, true);
 
 -- name: store.lockUnchangedOutcomeSQL
 select true from "notifyq".notification_outcomes o
- where o.id = $1 and ($2::text is null or o.tenant is not distinct from $2) and o.finished_at <= $3 for update;
+ where o.id = $1 and ($2::text is null or greatest(o.tenant) = $2) and o.finished_at <= $3 for update;
 
 -- name: store.lockUnchangedRedriveSQL
 select true from "notifyq".redrives r
- where r.id = $1 and ($2::text is null or r.owner is not distinct from $2) and r.changed_at <= $3 for update;
+ where r.id = $1 and ($2::text is null or greatest(r.owner) = $2) and r.changed_at <= $3 for update;
 
 -- name: store.lockUnsettledSQL
 select x.id from unnest($1::uuid[], $2::uuid[], $3::text[]) x (id, token, provider_id)
@@ -7000,7 +7000,7 @@ select l.tenant from "notifyq".tenant_limits l where l.tenant = any($1::text[]) 
 select distinct on (n.recipient_key) n.recipient_key, n.recipient
   from "notifyq".notifications n
  where n.recipient_key like '%>' and lower(split_part(n.recipient_key, '<', -1)) = $1::text || '>'
-   and ($2::text is null or n.tenant is not distinct from $2)
+   and ($2::text is null or greatest(n.tenant) = $2)
  order by n.recipient_key;
 
 -- name: store.namesSQL
@@ -7200,7 +7200,7 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
        case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end,
        o.reason is not distinct from 'not_allowed', (o.provider is not distinct from '_tenant' and coalesce(o.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(o.error_code, '') = 'own_account_failing')
   from (select x.* from (select x.* from "notifyq".notification_outcomes x where (x.status, x.id) < ($2, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= $2 and x.status <> 2 order by x.status desc, x.id desc limit 10 * $3::bigint) x where not (x.provider is not distinct from '_tenant' and coalesce(x.error_code, '') not in ('no_account', 'lookup_failed') or coalesce(x.error_code, '') = 'own_account_failing') limit $3) o
-  join "notifyq".notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1)
+  join "notifyq".notifications n on n.id = any(array[o.id]) and ($1::text is null or greatest(n.tenant) = $1)
  where ($5::timestamptz is null or o.finished_at > $5 or (select true from "notifyq".notifications k where k.idempotency_key >= 'fallback:' and k.idempotency_key < 'fallback;'
          order by k.idempotency_key limit 1))
    and ($5 is null or greatest(o.finished_at, case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end) > $5);
@@ -8855,7 +8855,7 @@ select (select count(*) from page), (select max(id::text)::uuid from page),
                from page
               cross join lateral (select from "notifyq".notification_outcomes o join "notifyq".notifications n on n.id = any(array[o.id])
                                    where o.id = page.id and
-       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
+       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or greatest(o.tenant) = $2)
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
@@ -8883,7 +8883,7 @@ select (select count(*) from page), (select max(id::text)::uuid from page),
                from page
               cross join lateral (select from "notifyq".notification_outcomes o join "notifyq".notifications n on n.id = any(array[o.id])
                                    where o.id = page.id and
-       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
+       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or greatest(o.tenant) = $2)
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
@@ -9071,7 +9071,7 @@ with chosen as materialized (
       from "notifyq".notification_outcomes o
       join "notifyq".notifications n on n.id = any(array[o.id])
      where o.id = any($6::uuid[]) and
-       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
+       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or greatest(o.tenant) = $2)
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
@@ -9120,7 +9120,7 @@ with shared_clock as materialized (select statement_timestamp() as now), chosen 
       from "notifyq".notification_outcomes o
       join "notifyq".notifications n on n.id = any(array[o.id])
      where o.id = any($6::uuid[]) and
-       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
+       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or greatest(o.tenant) = $2)
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
@@ -9252,7 +9252,7 @@ select (select count(*) from page), (select max(id::text)::uuid from page),
                from page
               cross join lateral (select from "notifyq".notification_outcomes o join "notifyq".notifications n on n.id = any(array[o.id])
                                    where o.id = page.id and
-       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
+       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or greatest(o.tenant) = $2)
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
@@ -9280,7 +9280,7 @@ select (select count(*) from page), (select max(id::text)::uuid from page),
                from page
               cross join lateral (select from "notifyq".notification_outcomes o join "notifyq".notifications n on n.id = any(array[o.id])
                                    where o.id = page.id and
-       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
+       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or greatest(o.tenant) = $2)
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
@@ -9363,7 +9363,7 @@ select r.id, r.owner, r.status, r.tenant, coalesce(r.channel, ''), r.recipient_k
        coalesce(r.error, ''), r.per_second, r.state, coalesce(r.failure, ''), r.total, r.more, r.done, r.started_at, r.ended_at, r.actor, r.reason,
        r.changed_by, r.changed_for, r.passed, r.missed, case when r.per_second > 0 then greatest(coalesce(r.filtered_not_before, r.not_before), r.catch_up_until) end,
        r.created_since, r.created_before, coalesce(r.error_contains, '') from "notifyq".redrives r
- where r.id >= $2 and r.started_at >= $3 and ($1::text is null or r.owner is not distinct from $1) order by r.id;
+ where r.id >= $2 and r.started_at >= $3 and ($1::text is null or greatest(r.owner) = $1) order by r.id;
 
 -- name: store.refillSQL
 with list as materialized (
@@ -10362,7 +10362,7 @@ update "notifyq".notice_requests r set postponed = false, next_attempt_at = alik
           from (select p.id, p.tenant, p.last_error, p.failures from "notifyq".notice_requests p where p.ended_at is null and p.postponed
                  order by p.next_attempt_at limit 20000) p
          cross join lateral (select r.id from "notifyq".notice_requests r
-                              where r.id = p.id and r.postponed is not distinct from true for update skip locked) r
+                              where r.id = p.id and greatest(r.postponed) for update skip locked) r
          where p.tenant = $1 and p.last_error = $2 and p.failures = 0 limit 2) alike
  where r.id = any(array[alike.id]);
 
@@ -11237,7 +11237,7 @@ with chosen as materialized (
       from "notifyq".notification_outcomes o
       join "notifyq".notifications n on n.id = any(array[o.id])
      where o.id = any($6::uuid[]) and o.finished_at <= $8::timestamptz and
-       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
+       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or greatest(o.tenant) = $2)
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)
@@ -11281,7 +11281,7 @@ with shared_clock as materialized (select statement_timestamp() as now), chosen 
       from "notifyq".notification_outcomes o
       join "notifyq".notifications n on n.id = any(array[o.id])
      where o.id = any($6::uuid[]) and o.finished_at <= $8::timestamptz and
-       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
+       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or greatest(o.tenant) = $2)
        and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
                                            where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
        and ($5::timestamptz is null or o.finished_at >= $5)

@@ -772,7 +772,7 @@ func (s *Store) WithdrawSuppressions(ctx context.Context, tx Querier, entries []
 }
 
 // With a tenant, this omits the entries for all tenants; see HashSharedSuppressions.
-const ofErasedAddressSQL = `s.address_hash = any($1::bigint[]) and ($2::text is null or s.tenant is not distinct from $2)`
+const ofErasedAddressSQL = `s.address_hash = any($1::bigint[]) and ($2::text is null or greatest(s.tenant) = $2)`
 
 var (
 	eraseUndeliverableSQL = register(`delete from @suppressions s where ` + ofErasedAddressSQL + ` and s.reason in ('bounce', 'invalid')`)
