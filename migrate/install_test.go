@@ -43,8 +43,10 @@ select regexp_replace(line, '(pg_toast_|RI_ConstraintTrigger_._)\d+', '\1', 'g')
       from relations c
      union all
     -- A missing value serves only the rows that are older than their column.
-    select concat_ws(' ', c.relname, to_jsonb(a) - '{attrelid,atthasmissing,attmissingval}'::text[], pg_get_expr(d.adbin, d.adrelid))
-      from relations c join pg_attribute a on a.attrelid = c.oid left join pg_attrdef d on (d.adrelid, d.adnum) = (c.oid, a.attnum)
+    select concat_ws(' ', c.relname, to_jsonb(a) - '{attrelid,atthasmissing,attmissingval,attoptions}'::text[], options,
+               pg_get_expr(d.adbin, d.adrelid))
+      from relations c join pg_attribute a on a.attrelid = c.oid left join pg_attrdef d on (d.adrelid, d.adnum) = (c.oid, a.attnum),
+           ` + columnOptionsSQL + `
      where a.attnum > 0
      union all
     select concat_ws(' ', pg_get_indexdef(c.oid), to_jsonb(i) - '{indexrelid,indrelid,indexprs,indpred,indcheckxmin}'::text[])

@@ -82,10 +82,13 @@ select c.relname::text, c.relpersistence = 'u',
              select format('ALTER TABLE %I ALTER %I SET STATISTICS %s', c.relname, attname, attstattarget)
                from pg_attribute where attrelid = c.oid and attnum > 0 and not attisdropped and attstattarget >= 0
               union all
-             select format('ALTER TABLE %I ALTER %I SET (%s)', c.relname, attname, array_to_string(attoptions, ', '))
-               from pg_attribute where attrelid = c.oid and attoptions is not null
+             select format('ALTER TABLE %I ALTER %I SET (%s)', c.relname, attname, array_to_string(options, ', '))
+               from pg_attribute a, ` + columnOptionsSQL + ` where attrelid = c.oid and options <> '{}'
               order by 1)
   from pg_class c where c.relnamespace = 'notifyq'::regnamespace and c.relkind = 'r' order by c.relname`
+
+// columnOptionsSQL is a FROM item with the options of column a. It omits pg_attver, which PostgreSQL 19 sets by itself.
+const columnOptionsSQL = `lateral (select array(select o from unnest(a.attoptions) o where o not like 'pg_attver=%') as options) own`
 
 const tableFunctionsSQL = `
 select distinct p.proname::text from pg_proc p join pg_depend d on d.refclassid = p.tableoid and d.refobjid = p.oid
