@@ -14,6 +14,13 @@
 // The table also has the call's round trips and the server's execution time, both in the larger database. Only that time needs an idle
 // machine.
 //
+// Only these calls are expected to grow:
+//
+//   - Stats and the health report, up to their limits.
+//   - A bulk redrive, which reads one page for each stored failure.
+//   - SetTiming, which reads the user's jobs or the tenant's pending jobs.
+//   - An essential notice, while its tenant is at its cap on inbox items.
+//
 // # The databases
 //
 // A notice has an inbox item, an email, an event and a delivery report. One user has a tenth of the notices, and her tenant has 45%.

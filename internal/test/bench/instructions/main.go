@@ -6,6 +6,9 @@
 //	go run ./instructions -only Publish -profiles DIR # keeps a profile of each call for callgrind_annotate
 //
 // Only the caller's backend is counted. Each call first runs often enough for the server to keep a generic plan.
+//
+// On PostgreSQL 15, a transaction that inserts one row of its own takes 69,000 instructions. It takes 746,000 with ScheduleTx,
+// 501,000 with PublishTx, and 2,690,000 with Notify.
 package main
 
 import (
