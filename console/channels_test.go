@@ -52,7 +52,7 @@ func TestOverviewStaysShortWithManyChannels(t *testing.T) {
 	}
 	page := b.get("")
 	require.Less(t, len(page), 100_000)
-	require.Contains(t, page, "c-1001 deliveries over time")
+	require.Contains(t, page, "c-1001 attempts over time")
 	require.Contains(t, page, "Showing the 12 channels")
 	require.Contains(t, page, "more problems not shown.")
 }

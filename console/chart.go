@@ -62,9 +62,9 @@ func attemptsLegend(t tally) []legendItem {
 	}
 }
 
-// LagChart plots the delay between the due time and the start of delivery.
+// LagChart plots the delay between the due time and the start of the attempt.
 func (s *timeSeries) LagChart() *chart {
-	c := &chart{Title: "Delay before delivery", Legend: lagLegend(s.tally)}
+	c := &chart{Title: "Delay before sending", Legend: lagLegend(s.tally)}
 	size, unit := lagUnit(s.maxLag)
 	top := c.addValueAxis(s.maxLag/size, 2, func(n float64) string { return formatNumber(int(n)) + unit })
 	c.plot(s, top*size, lagLegend, func(t tally) []float64 { return []float64{t.meanLag(), t.maxLag - t.meanLag()} })

@@ -15,6 +15,39 @@ import (
 	"github.com/notifyq/notifyq/internal/operate/webhooks"
 )
 
+// stateWords names the final states of a delivery, in text and in URLs.
+type stateWords struct{ Published, Parked string }
+
+var deliveryWords = stateWords{Published: "succeeded", Parked: "failed"}
+
+// All returns the words for every state.
+func (w stateWords) All() []string {
+	return []string{string(notifyq.WebhookPending), w.Published, w.Parked}
+}
+
+// Badge returns the label of a state.
+func (w stateWords) Badge(state notifyq.WebhookState) badge {
+	switch state {
+	case notifyq.WebhookPublished:
+		return badge{Text: w.Published, Class: "good"}
+	case notifyq.WebhookParked:
+		return badge{Text: w.Parked, Class: "bad"}
+	default:
+		return badge{Text: string(state), Class: "open"}
+	}
+}
+
+// state returns the state that a word names. It also accepts the API's names.
+func (w stateWords) state(word string) notifyq.WebhookState {
+	switch word {
+	case w.Published:
+		return notifyq.WebhookPublished
+	case w.Parked:
+		return notifyq.WebhookParked
+	}
+	return notifyq.WebhookState(word)
+}
+
 // deliveryPage is the template data for the delivery of an event to a tenant's endpoint.
 type deliveryPage struct {
 	AsOf     stamp

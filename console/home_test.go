@@ -79,7 +79,7 @@ func TestOverviewChartsEachRange(t *testing.T) {
 	b.exec(`insert into @outcome_minutes (minute, worker, outcome, channel, count, late_total, late_most)
 		select date_trunc('minute', now()) - age, gen_random_uuid(), 2, 'EMAIL', 1, '1 s', '1 s' from unnest('{0,3h,12h,3d}'::interval[]) age`)
 	for query, want := range map[string]string{
-		"": "Healthy", "?range=1h": ">1 sent<", "?range=6h": ">2 sent<", "?range=24h": ">3 sent<", "?range=7d": ">4 sent<", "?channel=SMS": "No delivery attempts",
+		"": "Healthy", "?range=1h": ">1 sent<", "?range=6h": ">2 sent<", "?range=24h": ">3 sent<", "?range=7d": ">4 sent<", "?channel=SMS": "No attempts were reported",
 	} {
 		require.Contains(t, b.get(query), want)
 	}

@@ -12,44 +12,6 @@ import (
 
 // This file has what the portal says differently. A customer knows nothing of tenants, operators or the queue's states.
 
-// stateWords names the final states of a delivery, in text and in URLs.
-type stateWords struct{ Published, Parked string }
-
-func (s *site) words() stateWords {
-	if s.isPortal() {
-		return stateWords{Published: "succeeded", Parked: "failed"}
-	}
-	return stateWords{Published: string(notifyq.WebhookPublished), Parked: string(notifyq.WebhookParked)}
-}
-
-// All returns the words for every state.
-func (w stateWords) All() []string {
-	return []string{string(notifyq.WebhookPending), w.Published, w.Parked}
-}
-
-// Badge returns the label of a state.
-func (w stateWords) Badge(state notifyq.WebhookState) badge {
-	switch state {
-	case notifyq.WebhookPublished:
-		return badge{Text: w.Published, Class: "good"}
-	case notifyq.WebhookParked:
-		return badge{Text: w.Parked, Class: "bad"}
-	default:
-		return badge{Text: string(state), Class: "open"}
-	}
-}
-
-// state returns the state that a word names.
-func (w stateWords) state(word string) notifyq.WebhookState {
-	switch word {
-	case w.Published:
-		return notifyq.WebhookPublished
-	case w.Parked:
-		return notifyq.WebhookParked
-	}
-	return notifyq.WebhookState(word)
-}
-
 // errorCodes matches the start of a sender's error, as in "not_sent: webhook: no connection".
 var errorCodes = regexp.MustCompile(`^[a-z_]+: (webhook: )?`)
 

@@ -101,7 +101,7 @@ func (req *request) render(status int, page, title string, data any) {
 		Title:       title,
 		Name:        req.options.Name,
 		Portal:      req.brand,
-		Words:       req.words(),
+		Words:       deliveryWords,
 		Root:        req.root(),
 		Section:     section,
 		Viewer:      req.viewer,

@@ -251,9 +251,9 @@ func enableWebhook(w *webhookRequest) error {
 		return w.finish("Endpoint enabled.")
 	}
 
-	message := "Endpoint enabled. " + countDeliveries(resent, w.words().Parked+" ") + " will be resent."
+	message := "Endpoint enabled. " + countDeliveries(resent, "failed ") + " will be resent."
 	if more {
-		message += " More " + w.words().Parked + " deliveries remain."
+		message += " More failed deliveries remain."
 	}
 	return w.finish(message)
 }
@@ -346,10 +346,10 @@ func keepSecret(e *store.TenantEndpoint, choice string) error {
 	return nil
 }
 
-// replayWebhook resends the event that the URL names, or else all pending and parked deliveries.
+// replayWebhook resends the event that the URL names, or else all pending and failed deliveries.
 func replayWebhook(w *webhookRequest) error {
 	filter := notifyq.WebhookDeliveryFilter{State: notifyq.WebhookUnpublished}
-	none := noChange("Nothing was resent, because there are no pending or " + w.words().Parked + " deliveries, other than tests.")
+	none := noChange("Nothing was resent, because there are no pending or failed deliveries, other than tests.")
 	if query := w.r.URL.Query(); query.Has("event") {
 		id, err := uuid.Parse(query.Get("event"))
 		if err != nil {

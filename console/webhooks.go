@@ -243,7 +243,7 @@ func (req *request) showWebhook(fields formData) error {
 	}
 
 	query := req.r.URL.Query()
-	filter := notifyq.WebhookDeliveryFilter{State: req.words().state(query.Get("state")), Cursor: query.Get("cursor")}
+	filter := notifyq.WebhookDeliveryFilter{State: deliveryWords.state(query.Get("state")), Cursor: query.Get("cursor")}
 	deliveries, next, err := req.clientOf(hook.Tenant).WebhookEndpoints().Deliveries(req.ctx(), hook.ID, filter)
 	if err != nil {
 		return replaceNotFound(err, errNoWebhook)
@@ -268,7 +268,7 @@ func (req *request) showWebhook(fields formData) error {
 		Topics:        req.newTopicPicker(fields),
 		SecretVersion: secretVersion(stored),
 		Deliveries:    deliveries,
-		State:         query.Get("state"),
+		State:         deliveryWords.Badge(filter.State).Text,
 		Next:          next,
 	}
 	if stored.PreviousUntil.After(stored.ReadAt) {

@@ -214,7 +214,7 @@ func TestRepeatedEndpointActionChangesNothing(t *testing.T) {
 
 	b.exec(`update @webhook_deliveries set topic = 'invoice.paid', parked_at = now(), parked_reason = 'disabled'`)
 	enable := b.formWithButton(b.get(crmPage), "Enable")
-	require.Contains(t, enable.submit("reason", "why"), "1 parked delivery will be resent")
+	require.Contains(t, enable.submit("reason", "why"), "1 failed delivery will be resent")
 	requireNoSuccess(t, enable.submit(), "already enabled")
 	requireNoSuccess(t, disable.submit(), "after this page was loaded")
 	require.Zero(t, b.crm().DisabledAt)
@@ -244,7 +244,7 @@ func TestPendingAndParkedDeliveriesAreResentTogether(t *testing.T) {
 	require.Equal(t, 1005, entries[0].Affected)
 	require.Equal(t, "state: unpublished", entries[0].Details)
 
-	one := b.formWithButton(b.get(crmPage+"&state=published"), "Resend<")
+	one := b.formWithButton(b.get(crmPage+"&state=succeeded"), "Resend<")
 	require.Contains(t, one.submit(), "1 delivery will be resent")
 	b.exec(`update @webhook_deliveries set published_at = now()`)
 	requireNoSuccess(t, one.submit(), "already")

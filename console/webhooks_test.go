@@ -48,6 +48,13 @@ func TestParkedWebhookDeliveryIsMaskedAndReplayed(t *testing.T) {
 		set topic = 'invoice.paid', parked_at = now(), parked_reason = 'exhausted', failure_count = 1, last_error = '422 unknown contact ann@example.com'`)
 	require.NoError(t, err)
 	require.Contains(t, b.get("webhooks/crm"), "422 unknown contact •••")
+
+	for _, state := range []string{"failed", "parked"} {
+		page := b.get("webhooks/crm?state=" + state)
+		require.Contains(t, page, `aria-current="true">failed</a>`)
+		require.Contains(t, page, "422 unknown contact")
+	}
+
 	_, page := b.post("webhooks/crm/replay", nil)
 	require.Contains(t, page, "will be resent")
 }

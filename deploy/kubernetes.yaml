@@ -148,7 +148,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: notifyq, app.kubernetes.io/component: worker}
     spec:
-      # At least WORKER_SHUTDOWN_TIMEOUT_MS plus 5 s, or deliveries can be interrupted and repeated.
+      # At least WORKER_SHUTDOWN_TIMEOUT_MS plus 5 s, or attempts can be interrupted and repeated.
       terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -170,7 +170,7 @@ spec:
           env:
             - name: DATABASE_URL
               valueFrom: {secretKeyRef: {name: notifyq-database, key: url}}
-            - {name: DATABASE_POOL_MAX, value: "3"} # plus 1 for health checks, 3 for delivery, 1 for the rate limit and 2 for webhooks
+            - {name: DATABASE_POOL_MAX, value: "3"} # plus 1 for health checks, 3 for sending, 1 for the rate limit and 2 for webhooks
             - {name: HOST, value: 0.0.0.0}
             - {name: PORT, value: "3000"}
             - {name: WORKER_CONCURRENCY, value: "20"}

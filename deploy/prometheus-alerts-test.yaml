@@ -210,7 +210,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, namespace: a}
             exp_annotations:
-              summary: Workers are releasing jobs without delivering them
+              summary: Workers are releasing jobs without sending them
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqhandingback
 
   - name: one tenant is held back in a, and the whole channel fails in b
@@ -246,7 +246,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, namespace: b}
             exp_annotations:
-              summary: Workers are releasing jobs without delivering them
+              summary: Workers are releasing jobs without sending them
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqhandingback
 
   - name: attempts fail for 90 s, and then nothing is sent for a while
@@ -269,7 +269,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, namespace: a}
             exp_annotations:
-              summary: 66.67% of delivery attempts are failing and will be retried
+              summary: 66.67% of attempts are failing and will be retried
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqretrying
 
   - name: a provider that one of two workers can't reach
@@ -549,7 +549,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, namespace: b}
             exp_annotations:
-              summary: Workers are releasing jobs without delivering them
+              summary: Workers are releasing jobs without sending them
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqhandingback
       - alertname: NotifyqDeadLetters
         eval_time: 20m
@@ -633,7 +633,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, namespace: b}
             exp_annotations:
-              summary: 75% of delivery attempts are failing and will be retried
+              summary: 75% of attempts are failing and will be retried
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqretrying
 
   - name: one namespace runs on a copy of a database

@@ -171,7 +171,7 @@ groups:
         for: 10m
         labels: {severity: page}
         annotations:
-          summary: Workers are releasing jobs without delivering them
+          summary: Workers are releasing jobs without sending them
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqhandingback
       - alert: NotifyqProviderAway
         expr: max by (namespace, channel) (notifyq_worker_provider_doubted) == 1
@@ -212,7 +212,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of delivery attempts are failing and will be retried"
+          summary: "{{ $value | humanizePercentage }} of attempts are failing and will be retried"
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqretrying
       - alert: NotifyqGivingUp
         # Requires ten failures, so that one bad address at low traffic does not page.
@@ -313,7 +313,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: A webhook endpoint is disabled, and its events are parked
+          summary: A webhook endpoint is disabled, and its events are kept until you enable it
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqendpointdisabled
       - alert: NotifyqEventsParked
         # Alerts on growth only. Permanently rejected events stay parked and would keep the alert firing.

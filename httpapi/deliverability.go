@@ -30,7 +30,7 @@ func (a *apiHandler) deliverabilityRoutes() []route.Route {
 			OperationID: "get-deliverability",
 			Method:      http.MethodGet,
 			Path:        "/deliverability",
-			Summary:     "Count deliveries, bounces and complaints",
+			Summary:     "Count delivered, bounced and complained jobs",
 			Description: "Counts sent jobs by delivery state, with the most hard bounces and complaints first. A request counts for about " +
 				"a second, newest jobs first. If nextCursor is not null, continue with it and add up the pages.",
 			Tags: []string{tagNotifications},

@@ -441,8 +441,8 @@ func walkSchema(r huma.Registry, s *huma.Schema, visit func(*huma.Schema)) {
 	}
 }
 
-const aboutWebhooks = "Sent to the operator's webhook and to tenants' endpoints, if the event is enabled for them. Delivery is at least " +
-	"once and unordered. The job's tenant, channel, idempotencyKey, group, category and reason are omitted if they are empty. The " +
+const aboutWebhooks = "Sent to the operator's webhook and to tenants' endpoints, if the event is enabled for them. Events are unordered " +
+	"and can arrive more than once. The job's tenant, channel, idempotencyKey, group, category and reason are omitted if they are empty. The " +
 	"operator's webhook gets them for a sent, failed or dead-lettered job only with WEBHOOK_EVENT_DETAILS."
 
 // documentWebhooks describes the requests that workers send, by topic.
@@ -462,7 +462,8 @@ func (a *apiHandler) documentWebhooks() {
 		aboutTest     = "Sent only to the tenant's endpoint that is being tested."
 
 		aboutApplication = "Stands for each of the application's own topics, such as invoice.paid. Sent only to the tenant's endpoints " +
-			"that subscribe to the topic. Delivery is at least once and unordered. An endpoint whose body is data gets only that member's value."
+			"that subscribe to the topic. Events are unordered and can arrive more than once. " +
+			"An endpoint whose body is data gets only that member's value."
 	)
 
 	webhooks := map[string]*huma.PathItem{}

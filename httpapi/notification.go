@@ -26,18 +26,18 @@ func (a *apiHandler) documentNotification() {
 			`channels. {"$contentRef": ID} can replace any string; see POST /contents. ` +
 			"The payload is passed to the provider unchanged, " +
 			"without loss of numeric precision. Reading it back requires the reveal or operate scope",
-		"sendAt": "The earliest delivery time, within the tenant's horizon (365 days by default). A time in the past means now. Cannot be combined" +
+		"sendAt": "The earliest time to send, within the tenant's horizon (365 days by default). A time in the past means now. Cannot be combined" +
 			" with delaySeconds",
-		"delaySeconds": "Number of seconds to wait before delivery, measured by the database clock. The same horizon applies as for sendAt",
-		"expiresAt":    "The time after which the notification is no longer delivered. Must be later than the earliest delivery time",
-		"maxAttempts":  "The maximum number of delivery attempts. Defaults to the server's setting",
+		"delaySeconds": "Number of seconds to wait before sending, measured by the database clock. The same horizon applies as for sendAt",
+		"expiresAt":    "The time after which the notification is no longer sent. Must be later than the earliest time to send",
+		"maxAttempts":  "The maximum number of attempts. Defaults to the server's setting",
 		"onAmbiguous":  "How to handle an attempt whose outcome is unknown. Defaults to the server's setting",
 		"user": "An opaque ID of the person behind the recipient, by which the tenant's jobs can be listed, cancelled and erased. Must be " +
 			"at most 255 bytes, not blank and free of control characters. The job waits for a worker that can resolve users",
 		"group": "Names a set of the tenant's jobs that can be replaced, paused or cancelled together. Must be at most 255 bytes, " +
 			"not blank and free of control characters. Do not include personal data",
 		"replace": "Cancels the group's unfinished jobs from earlier requests. Requires group and a new idempotency key; " +
-			"a replayed or rejected request cancels nothing",
+			"a repeated or rejected request cancels nothing",
 		"category": "Selects the policy for recipient limits and quiet hours. Must start with a letter and contain only " +
 			"letters, digits, '_', '.' and '-'. Case-sensitive",
 		"timeZone":  "The recipient's IANA time zone, for quiet hours. Defaults to the policy's time zone",

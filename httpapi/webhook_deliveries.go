@@ -119,7 +119,7 @@ func replayDeliveries(ctx context.Context, call *route.Call) (route.Reply, error
 // replayWebhookBody also holds the parameters that select deliveries for a list.
 type replayWebhookBody struct {
 	EventID string `json:"eventId,omitempty" decode:"nonempty,eventID" format:"uuid"`
-	State   string `json:"state,omitempty" decode:"nonempty,library" enum:"pending,published,parked,unpublished" doc:"unpublished selects both pending and parked deliveries"`
+	State   string `json:"state,omitempty" decode:"nonempty,library" enum:"pending,published,parked,unpublished" doc:"Only deliveries in this state. published means succeeded, and parked means failed. unpublished selects all that have not succeeded"`
 	Since   string `json:"since,omitempty" decode:"nonempty,time" format:"date-time" doc:"Only events created at or after this time"`
 	Until   string `json:"until,omitempty" decode:"nonempty,time" format:"date-time" doc:"Only events created before this time"`
 	Cursor  string `json:"cursor,omitempty" decode:"nonempty" doc:"The nextCursor of the previous response"`

@@ -53,16 +53,17 @@ func newWorkerCollector(running *memberSet) *workerCollector {
 			"channel"),
 
 		deliveries: newDesc("worker_deliveries_total",
-			"Delivery attempts made by this process, by channel and outcome.", "channel", "outcome"),
+			"Attempts to send a job that this process made, by channel and outcome.", "channel", "outcome"),
 		late: newDesc("worker_late_seconds_total",
-			"Total delay between jobs becoming due and their delivery attempts starting.", "channel"),
+			"Total delay between jobs becoming due and their attempts starting.", "channel"),
 
 		relayClaimed: newDesc("relay_claimed_total", "Outbox events claimed by this process."),
 		relayEvents: newDesc("relay_outcomes_total",
 			"Outcomes of the events claimed by this process: published, failed, parked, released or lease_lost. Parked events are also counted as failed.",
 			"outcome"),
 		tenantWebhooks: newDesc("tenant_webhook_outcomes_total",
-			"Outcomes of this process's deliveries to tenants' webhook endpoints. Parked deliveries are also counted as failed.",
+			"Outcomes of this process's deliveries to tenants' webhook endpoints. A successful attempt counts as published. "+
+				"A delivery that is no longer retried counts as both parked and failed.",
 			"outcome"),
 		relaySending: newDesc("relay_sending", "Events currently being published."),
 		relayPolled:  newDesc("relay_poll_age_seconds", "Time since the relay last polled for due events."),

@@ -74,34 +74,34 @@ type WebhookState string
 
 // The states of a webhook delivery.
 const (
-	WebhookPending   WebhookState = "pending"
-	WebhookPublished WebhookState = "published"
-	WebhookParked    WebhookState = "parked"
+	WebhookPending   WebhookState = "pending"   // it waits for an attempt, or is being sent
+	WebhookPublished WebhookState = "published" // it succeeded
+	WebhookParked    WebhookState = "parked"    // it failed, or its endpoint is disabled, and it is no longer retried
 )
 
-// WebhookUnpublished selects both pending and parked deliveries in a [WebhookDeliveryFilter]. Replay them after an outage.
+// WebhookUnpublished selects the deliveries that have not succeeded in a [WebhookDeliveryFilter]. Resend them after an outage.
 const WebhookUnpublished WebhookState = "unpublished"
 
 // WebhookDelivery is the delivery of one event to one of a tenant's endpoints.
 type WebhookDelivery struct {
 	ID            uuid.UUID // identifies the delivery in logs
-	EventID       uuid.UUID // the same for every endpoint, attempt and replay
+	EventID       uuid.UUID // the same for every endpoint, attempt and resend
 	JobID         uuid.UUID // zero if the event is not about a job
 	Topic         string
 	State         WebhookState
-	ParkedReason  ParkedReason
-	Failures      int    // failed attempts since the delivery was created or replayed
-	LastStatus    int    // the HTTP status of the last attempt, or 0 if it got no response or none is logged
-	LastError     string // why the last attempt failed, or why none can be made; empty once it is published
+	ParkedReason  ParkedReason // why it is no longer retried
+	Failures      int          // failed attempts since the delivery was created or resent
+	LastStatus    int          // the HTTP status of the last attempt, or 0 if it got no response or none is logged
+	LastError     string       // why the last attempt failed, or why none can be made; empty once it has succeeded
 	CreatedAt     time.Time
 	NextAttemptAt time.Time // zero unless an attempt is scheduled
-	FinishedAt    time.Time // when it was published or parked
+	FinishedAt    time.Time // when it succeeded or failed
 
 	// Body is the request body, exactly as it is sent. Only WebhookEndpoints.Delivery sets it. An erasure removes the
 	// idempotency key and the user from the bodies of notifyq's events, both here and in later attempts.
 	Body []byte
 
-	// Attempts holds up to ten attempts, oldest first, including those before a replay. Only WebhookEndpoints.Delivery sets it.
+	// Attempts holds up to ten attempts, oldest first, including those before a resend. Only WebhookEndpoints.Delivery sets it.
 	// An eleventh attempt replaces the oldest one with status 429, or else the oldest.
 	Attempts []WebhookAttempt
 }

@@ -113,7 +113,7 @@ for _ in {1..100}; do
 done
 want 200 '"status":"SENT"' '"attemptCount":1' '"sentAt":"[0-9-]+T[0-9:.]+Z"'
 
-say 'List its delivery attempts.'
+say 'List its attempts.'
 call GET "/notifications/$id/attempts"
 want 200 '"class":"sent"'
 

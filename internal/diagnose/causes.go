@@ -466,7 +466,7 @@ func describeRetry(state *jobState) notifyqtype.Cause {
 			sooner = ", or sooner if another job's success shows that the fault is over"
 		}
 	case job.AttemptCount == 0:
-		text = "Delivery was deferred without using an attempt."
+		text = "The job was deferred without using an attempt."
 	case job.MaxAttempts < notifyqtype.MaxAttemptsLimit:
 		text = fmt.Sprintf("%d of %d attempts failed.", job.AttemptCount, job.MaxAttempts)
 	default:

@@ -163,7 +163,7 @@ func (s *snapshot) workerProblems() []notifyqtype.Problem {
 			Code:  notifyqtype.ProblemNoWorker,
 			Level: notifyqtype.HealthCritical,
 			Text:  "No running workers are registered.",
-			Do:    "Start a worker to deliver jobs.",
+			Do:    "Start a worker to send jobs.",
 		})
 	}
 	if s.purgeNeedsWorker {
@@ -827,7 +827,7 @@ func (s *snapshot) endpointProblems() []notifyqtype.Problem {
 }
 
 func endpointDisabledText(name string) string {
-	return "Webhook endpoint " + name + " is disabled. Its events are parked."
+	return "Webhook endpoint " + name + " is disabled. Its events are kept until you enable it."
 }
 
 func endpointFailingText(name string, failures int64) string {

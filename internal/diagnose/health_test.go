@@ -123,7 +123,7 @@ var problemCases = map[notifyqtype.ProblemCode]struct {
 	},
 	notifyqtype.ProblemEndpointDisabled: {
 		func(s *snapshot) { s.webhooks = webhooksWith(notifyqtype.EndpointStatus{Name: "crm", DisabledAt: now}) },
-		notifyqtype.HealthWarning, withAdvice, "Webhook endpoint crm is disabled. Its events are parked.", "notifyq webhooks enable crm",
+		notifyqtype.HealthWarning, withAdvice, "Webhook endpoint crm is disabled. Its events are kept until you enable it.", "notifyq webhooks enable crm",
 	},
 	notifyqtype.ProblemEventsFailing: {
 		func(s *snapshot) { s.webhooks = webhooksWith(notifyqtype.EndpointStatus{Name: "crm", Failures: 3}) },

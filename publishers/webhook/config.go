@@ -65,8 +65,8 @@ type Config struct {
 	// Concurrency is the maximum number of in-flight events per relay. The default is 10.
 	Concurrency int
 
-	// MaxAttempts is the number of failed attempts after which an event is parked. The default is 10, which spans
-	// three days with notifyq.ScheduleWebhooks. RelayConfig.Retry overrides the schedule.
+	// MaxAttempts is the number of failed attempts after which an event is no longer retried. The default is 10,
+	// which spans three days with notifyq.ScheduleWebhooks. RelayConfig.Retry overrides the schedule.
 	MaxAttempts int
 
 	// DisableAfter is how long the endpoint can fail continuously before it is disabled. The default is 5 days.

@@ -1,4 +1,4 @@
-// Package webhook publishes events to an HTTP endpoint according to Standard Webhooks 1.0.0.
+// Package webhook sends events to an HTTP endpoint according to Standard Webhooks 1.0.0.
 //
 //	publisher, err := webhook.New(webhook.Config{
 //		URL:     "https://shop.example/webhooks",
@@ -60,7 +60,7 @@
 //
 // # Caveats
 //
-//   - Events are delivered at least once, and in order only if they set Event.Ordered.
+//   - Events are sent at least once, and in order only if they set Event.Ordered.
 //   - With http://, events are sent in cleartext. The signature still detects tampering.
 //   - Requests are not compressed, and responses are not decompressed.
 package webhook

@@ -147,7 +147,7 @@ func (n *Node) assemble(ctx context.Context) error {
 
 		checks.Beating = n.isPolling
 		if setting := s.NamedBy(settings.ProviderMock); setting != "" {
-			checks.Note = setting + "=mock delivers nothing"
+			checks.Note = setting + "=mock sends nothing"
 			n.log.Warn("worker.delivers_nothing", "provider", settings.ProviderMock)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 func (p Process) usage(w io.Writer) {
 	what := "serves the HTTP API"
 	if p.Role == settings.RoleWorker {
-		what = "delivers notifications and publishes events. Its HTTP server provides only /health, /livez, /readyz and /metrics"
+		what = "sends notifications and publishes events. Its HTTP server provides only /health, /livez, /readyz and /metrics"
 	}
 
 	name := p.name()

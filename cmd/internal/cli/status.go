@@ -148,7 +148,7 @@ func (s *session) printStatus(report *health, details *statusDetails) {
 		s.println("")
 		s.println(counts.line())
 		if w := &counts.Webhooks; w.Pending+w.GivenUp > 0 {
-			s.println("Events: " + formatNumber(w.Pending) + " pending, " + formatNumber(w.GivenUp) + " parked")
+			s.println("Events: " + formatNumber(w.Pending) + " pending, " + formatNumber(w.GivenUp) + " parked (no longer retried)")
 		}
 	}
 

@@ -40,7 +40,7 @@ WARNING: SMS was paused. Since 03:14 (12 min ago).
   Resume it: notifyq resume SMS
 
 Jobs (up to 60 s ago): 12,345 PENDING, 0 PROCESSING, 2 DEAD_LETTERED, 0 FAILED, 0 SENT (estimated)
-Events: 1,200 pending, 3 parked
+Events: 1,200 pending, 3 parked (no longer retried)
 
 Draining workers: w-4
 

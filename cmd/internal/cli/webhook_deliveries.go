@@ -118,8 +118,8 @@ func (c *webhookCall) printDelivery(raw []byte, d *api.WebhookDeliveryDetails) e
 	c.printFacts(
 		"Event", d.EventID,
 		"Topic", d.Topic,
-		"State", d.State,
-		"Parked as", string(d.ParkedReason),
+		"State", describeDeliveryState(d.State),
+		"Reason", string(d.ParkedReason),
 		"Last error", string(d.LastError),
 		"Created", c.formatExactTime(d.CreatedAt.Time),
 		"Next attempt", c.formatExactTime(d.NextAttemptAt.Time),
@@ -141,6 +141,17 @@ func (c *webhookCall) printDelivery(raw []byte, d *api.WebhookDeliveryDetails) e
 		c.printQuoted(string(attempt.Response))
 	}
 	return nil
+}
+
+// describeDeliveryState keeps the word that -state takes, and adds its meaning.
+func describeDeliveryState(state string) string {
+	switch state {
+	case "published":
+		return "published (succeeded)"
+	case "parked":
+		return "parked (failed)"
+	}
+	return state
 }
 
 // printQuoted indents each line, so that a receiver's response cannot pass for the command's own output.

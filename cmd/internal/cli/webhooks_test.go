@@ -58,6 +58,7 @@ func TestWebhooksListsAndResendsTheApplicationsEvents(t *testing.T) {
 	l.exec(t, `select @send_webhook('acme', 'invoice.paid', '{}', '`+id+`')`)
 	l.exec(t, `update @webhook_deliveries set parked_at = now(), parked_reason = 'exhausted'`)
 	require.Regexp(t, id+` +invoice\.paid +parked`, l.ok(t, args("deliveries crm")...))
+	require.Regexp(t, `State +parked \(failed\)\s+Reason +exhausted`, l.ok(t, args("delivery crm -event "+id)...))
 
 	require.Contains(t, l.ok(t, args("replay crm -event "+id)...), "1 event queued")
 	require.Regexp(t, id+` +invoice\.paid +pending`, l.ok(t, args("deliveries crm")...))

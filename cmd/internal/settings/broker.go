@@ -196,7 +196,7 @@ func (c *checker) warnOfUnusedDelivery() {
 	needWorker := []string{"REQUEST_EVENTS", "RETENTION_DAYS", "ARCHIVE_DIR", "AUDIT_RETENTION_DAYS", "USERS"}
 
 	if unused := c.givenForProviders(table(c.settings), needWorker); len(unused) > 0 {
-		c.warn("without PROVIDER, this worker delivers no notifications, and ignores " + strings.Join(unused, ", "))
+		c.warn("without PROVIDER, this worker sends no notifications, and ignores " + strings.Join(unused, ", "))
 	}
 }
 

@@ -66,7 +66,7 @@ func TestBrokerNeedsNoProvider(t *testing.T) {
 
 	s, err = load(worker, "SMTP_URL=smtp://localhost RETENTION_DAYS=7 EVENT_RETENTION_DAYS=7 USERS=false"+toBroker)
 	require.NoError(t, err)
-	assert.Equal(t, []string{"without PROVIDER, this worker delivers no notifications, and ignores SMTP_URL, RETENTION_DAYS"}, s.Warnings)
+	assert.Equal(t, []string{"without PROVIDER, this worker sends no notifications, and ignores SMTP_URL, RETENTION_DAYS"}, s.Warnings)
 
 	s, err = load(worker, "CHANNELS=SMS PROVIDER_SMS=mock"+toBroker)
 	require.NoError(t, err)

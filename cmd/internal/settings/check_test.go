@@ -11,7 +11,7 @@ import (
 func TestWorkerNeverDefaultsToMockProvider(t *testing.T) {
 	t.Parallel()
 	_, err := Load([]string{databaseEnv}, Options{Role: RoleWorker})
-	require.EqualError(t, err, "PROVIDER: is required: use smtp, http, a vendor that notifyq-worker help settings lists, or mock (which delivers nothing)")
+	require.EqualError(t, err, "PROVIDER: is required: use smtp, http, a vendor that notifyq-worker help settings lists, or mock (which sends nothing)")
 	for _, o := range []Options{{Role: RoleAPI}, {Role: RoleAPI, Dev: true}} {
 		s, err := Load([]string{databaseEnv}, o)
 		require.NoError(t, err)

@@ -268,7 +268,7 @@ func (c *checker) checkDelivery() {
 	hasOverrides := s.hasOwnProvider() || invalidOverride
 	if !hasOverrides {
 		c.requireIf(!c.opts.Dev && c.valid("PROVIDER"), "PROVIDER",
-			"is required: use smtp, http, a vendor that notifyq-worker help settings lists, or mock (which delivers nothing)")
+			"is required: use smtp, http, a vendor that notifyq-worker help settings lists, or mock (which sends nothing)")
 	}
 
 	served := 0

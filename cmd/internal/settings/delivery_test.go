@@ -31,7 +31,7 @@ func TestEachChannelHasAProvider(t *testing.T) {
 		{"CHANNELS=EMAIL,PUSH PROVIDER_EMAIL=resend" + resend, dev, ""}, // the mock serves the rest
 		{"CHANNELS=EMAIL,PUSH PROVIDER=mock PROVIDER_EMAIL=resend" + resend, worker, ""},
 		{"CHANNELS=EMAIL,x.fax PROVIDER=resend PROVIDER_EMAIL=mock" + resend, worker, "PROVIDER_X_FAX: is required"},
-		{"CHANNELS=SMS PROVIDER_SMS=resend" + resend, worker, "PROVIDER_SMS: must not be resend, which delivers EMAIL"},
+		{"CHANNELS=SMS PROVIDER_SMS=resend" + resend, worker, "PROVIDER_SMS: must not be resend, which serves EMAIL"},
 		{"CHANNELS=NEWS PROVIDER_NEWS=resend" + resend, worker, ""},
 		{"CHANNELS=EMAIL PROVIDER_EMAIL=canary", worker, "PROVIDER_EMAIL: must be mock, smtp"},
 		{"CHANNELS=EMAIL PROVIDER_EMAIL=canary", api, "PROVIDER_EMAIL: must be mock, smtp"},

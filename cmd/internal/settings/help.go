@@ -25,7 +25,7 @@ var commonSettings = map[Role][]struct{ name, meaning string }{
 		{"PROVIDER", "smtp, http, mock or a vendor, such as ses (required)"},
 		{"SMTP_URL", "SMTP server and credentials, with PROVIDER=smtp"},
 		{"SMTP_FROM", "sender address, with PROVIDER=smtp"},
-		{"CHANNELS", "channels that the worker delivers"},
+		{"CHANNELS", "channels that the worker serves"},
 		{"OUTBOX_BROKER_URL", "Kafka, RabbitMQ, NATS, SQS or SNS for events; it makes PROVIDER optional"},
 		{"PORT", "port for health checks and metrics"},
 		{"PUBLIC_URL", "the same as for notifyq-api"},

@@ -49,7 +49,7 @@ func heading(group string) string {
 		return "## " + group
 	}
 	if v := vendors.Find(name); v != nil {
-		return fmt.Sprintf("### %s\n\nDelivers the `%s` channel. See the [provider's page](../providers/%[1]s.md).", name, v.Channel)
+		return fmt.Sprintf("### %s\n\nServes the `%s` channel. See the [provider's page](../providers/%[1]s.md).", name, v.Channel)
 	}
 	return "### " + name
 }

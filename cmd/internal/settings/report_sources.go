@@ -55,7 +55,7 @@ func reportSourceRows(s *Settings) []setting {
 		list("REPORTS_GENERIC_TOKEN", tokens, "bearer tokens for posting a custom provider's reports to /reports/generic",
 			func(c *reports.Config) *[]string { return &c.GenericTokens }),
 		row("REPORT_EVENTS", "false", boolean(&s.ReportEvents),
-			"write events for deliveries, bounces, complaints and dropped messages"),
+			"write events for delivered and dropped messages, bounces and complaints"),
 		row("RESTORE_EVENTS", "false", boolean(&s.RestoreEvents),
 			"write the events from which notifyq replay repeats opt-outs, retractions, sign-outs, erasures and purges; workers with USERS=true read it too"),
 	)

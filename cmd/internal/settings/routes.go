@@ -198,7 +198,7 @@ func (c *checker) checkRoute(channel notifyq.Channel) {
 
 	for _, name := range names {
 		if home := defaultChannelOf(KindOf(name)); home != "" && home != channel && slices.Contains(builtInChannels, channel) {
-			c.addProblem(c.settings.selector(channel, name), fmt.Sprintf("must not be %s, which delivers %s", name, home))
+			c.addProblem(c.settings.selector(channel, name), fmt.Sprintf("must not be %s, which serves %s", name, home))
 			return
 		}
 	}

@@ -93,11 +93,11 @@ func httpRows(s *Settings) []setting {
 func jobRows(s *Settings) []setting {
 	return group(
 		groupJobs,
-		row("CHANNELS", "EMAIL,SMS,PUSH", channels(&s.Channels), "channels that the API accepts and the worker delivers"),
+		row("CHANNELS", "EMAIL,SMS,PUSH", channels(&s.Channels), "channels that the API accepts and the worker serves"),
 		row("MAX_RETRIES", "999", integer(&s.MaxRetries, 0, notifyq.MaxAttemptsLimit-1),
 			"default number of retries after the first attempt; at 999, retries stop after GIVE_UP_AFTER_HOURS; workers with USERS=true read it too").readBy(RoleAPI),
 		row("AMBIGUOUS_POLICY", string(notifyq.AmbiguousRetry), enum(&s.AmbiguousPolicy, notifyq.AmbiguousRetry, notifyq.AmbiguousPark),
-			"default action when the outcome of a delivery is unknown; park dead-letters the job; workers with USERS=true read it too").readBy(RoleAPI),
+			"default action when the outcome of an attempt is unknown; park dead-letters the job; workers with USERS=true read it too").readBy(RoleAPI),
 		row("EMAIL_SENDERS", "", senders(&s.EmailSenders),
 			"addresses and domains allowed as an email's from; semicolons separate lists, and TENANT= starts a tenant's list"),
 		row("EMAIL_ANY_SENDER_NAME", "false", boolean(&s.anySenderName),
@@ -121,18 +121,18 @@ func jobRows(s *Settings) []setting {
 func workerRows(s *Settings) []setting {
 	return group(
 		groupWorker,
-		row("WORKER_CONCURRENCY", "10", integer(&s.WorkerConcurrency, 1, 10_000), "maximum concurrent deliveries per worker"),
+		row("WORKER_CONCURRENCY", "10", integer(&s.WorkerConcurrency, 1, 10_000), "maximum concurrent attempts per worker"),
 		row("WORKER_BATCH_SIZE", "", integer(&s.WorkerBatchSize, 1, 10_000).ifSet(&s.WorkerBatchSize),
 			"maximum jobs a worker holds, at least WORKER_CONCURRENCY; if unset, it starts at 100 and grows with throughput"),
 		row("WORKER_PAYLOAD_MEMORY_MB", "32", integer(&s.WorkerPayloadMemoryMB, 1, 2000),
-			"total size in MiB of the large payloads that a worker delivers concurrently; allow the process about six times as much"),
+			"total size in MiB of the large payloads that a worker sends concurrently; allow the process about six times as much"),
 		row("WORKER_POLL_INTERVAL_MS", "1000", millis(&s.WorkerPollInterval, 10, maxHourMs),
 			"how often an idle worker polls for due jobs"),
 		row("WORKER_SHUTDOWN_TIMEOUT_MS", "10000", millis(&s.WorkerShutdownTimeout, 1, maxHourMs),
-			"time that in-flight deliveries get during graceful shutdown; allow 5 s more before killing the process"),
+			"time that in-flight attempts get during graceful shutdown; allow 5 s more before killing the process"),
 
 		row("JOB_VISIBILITY_TIMEOUT_SECONDS", "300", seconds(&s.VisibilityTimeout, 1, daySeconds),
-			"lease duration, after which a crashed worker's jobs are recovered; leases of long deliveries are renewed"),
+			"lease duration, after which a crashed worker's jobs are recovered; leases of long attempts are renewed"),
 		row("RECOVERY_INTERVAL_MS", "30000", millis(&s.RecoveryInterval, 100, maxDelayMs),
 			"how often a worker checks for expired leases"),
 
@@ -160,9 +160,9 @@ func workerRows(s *Settings) []setting {
 			"fraction of each claim offered to lower priorities first, to prevent starvation; 0 means strict priority"),
 
 		row("RATE_LIMIT_MAX", "0", integer(&s.RateLimitMax, 0, 10_000),
-			"maximum deliveries per recipient in the rate limit window; 0 disables the limit"),
+			"maximum messages per recipient in the rate limit window; 0 disables the limit"),
 		row("RATE_LIMIT_RESERVE", "0", integer(&s.RateLimitReserve, 0, 9_999),
-			"how many of those deliveries are kept for HIGH jobs, such as login codes; less than RATE_LIMIT_MAX"),
+			"how many of those messages are kept for HIGH jobs, such as login codes; less than RATE_LIMIT_MAX"),
 		row("RATE_LIMIT_WINDOW_SECONDS", "3600", seconds(&s.RateLimitWindow, 1, 31*daySeconds),
 			"length of the sliding rate limit window"),
 	)
@@ -172,7 +172,7 @@ func providerRows(s *Settings) []setting {
 	rows := group(
 		groupProvider,
 		row("PROVIDER", "", enum(&s.Provider, providerNames()...),
-			"default provider; notifyq-worker requires it unless every channel has its own, or OUTBOX_BROKER_URL or ENCRYPTION_KEYS is set, and -dev defaults to mock, which delivers nothing"),
+			"default provider; notifyq-worker requires it unless every channel has its own, or OUTBOX_BROKER_URL or ENCRYPTION_KEYS is set, and -dev defaults to mock, which sends nothing"),
 		row("PROVIDER_TIMEOUT_MS", "60000", millis(&s.ProviderTimeout, 1, maxDelayMs),
 			"timeout per attempt; the default is 600000 for smtp and 10000 for chatwebhook; above 3600000, JOB_VISIBILITY_TIMEOUT_SECONDS must be longer").readBy(RoleWorker),
 		row("BLOCK_CIDRS", "", blockedCIDRs(&s.BlockCIDRs),
@@ -201,10 +201,10 @@ func providerRows(s *Settings) []setting {
 
 	return append(rows, group(
 		groupOf(ProviderHTTP),
-		row("PROVIDER_URL", "", providerURL(&s.ProviderURL), "URL that deliveries are posted to").asSecret(),
+		row("PROVIDER_URL", "", providerURL(&s.ProviderURL), "URL that messages are posted to").asSecret(),
 		row("PROVIDER_URL_RAW_BODY", "false", boolean(&s.ProviderURLRawBody), "post only the payload, without the envelope"),
 		row("PROVIDER_URL_DEDUPLICATES", "false", boolean(&s.ProviderURLDeduplicates),
-			"declare that the gateway delivers each idempotency key only once, so that MAX_UNANSWERED_CALLS does not apply"),
+			"declare that the gateway sends each idempotency key only once, so that MAX_UNANSWERED_CALLS does not apply"),
 	)...)
 }
 
@@ -241,7 +241,7 @@ func webhookRows(s *Settings) []setting {
 			"how often an idle relay polls for due events, also for a broker"),
 		row("WEBHOOK_TIMEOUT_MS", "15000", millis(&s.WebhookTimeout, 1, maxHourMs), "timeout per webhook request"),
 		row("WEBHOOK_MAX_ATTEMPTS", "10", integer(&s.WebhookMaxAttempts, 1, notifyq.MaxAttemptsLimit),
-			"number of failed attempts after which an event is parked"),
+			"number of failed attempts after which an event is no longer retried"),
 		row("WEBHOOK_JOB_BACKOFF", "false", boolean(&s.WebhookJobBackoff),
 			"retry webhooks with BASE_RETRY_DELAY_MS and MAX_RETRY_DELAY_MS, if you changed either, instead of their three-day schedule"),
 		row("WEBHOOK_EVENT_DETAILS", "false", boolean(&s.WebhookEventDetails),
@@ -259,7 +259,7 @@ func webhookRows(s *Settings) []setting {
 		row("TENANT_WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.TenantWebhookAllowCIDRs),
 			"private networks that tenants' webhook endpoints may use; set it for the API and workers").readBy(bothRoles),
 		row("TENANT_WEBHOOK_RETENTION_DAYS", "30", integer(&s.TenantWebhookRetentionDays, 1, maxKeepDays),
-			"days for which tenants' published and parked deliveries can be listed and resent"),
+			"days for which deliveries to tenants' endpoints can be listed and resent after they succeed or fail"),
 		row("ENCRYPTION_KEYS", "", encryptionKeys(&s.EncryptionKeys),
 			"keys that encrypt the secrets of tenants' webhook endpoints, newest first; use the same keys for the API and workers").asSecret().readBy(bothRoles),
 	)
@@ -275,7 +275,7 @@ func retentionRows(s *Settings) []setting {
 		row("EVENT_RETENTION_DAYS", "0", integer(&s.EventRetentionDays, 0, maxKeepDays),
 			"days until published events are deleted; 0 keeps them forever"),
 		row("PARKED_EVENT_RETENTION_DAYS", "0", integer(&s.ParkedEventRetentionDays, 0, maxKeepDays),
-			"days until parked events are deleted, including events for a disabled endpoint; 0 keeps them forever"),
+			"days until events that are no longer retried are deleted, including events for a disabled endpoint; 0 keeps them forever"),
 		row("AUDIT_RETENTION_DAYS", "0", integer(&s.AuditRetentionDays, 0, maxKeepDays),
 			"days until audit entries are deleted, which needs the DELETE privilege on operations; 0 keeps them forever"),
 	)

@@ -177,7 +177,7 @@ func amazonSES() Vendor {
 			{Name: "SES_FROM", Meaning: "verified sender address", Example: exampleSender},
 			{
 				Name:     "SES_CONFIGURATION_SET",
-				Meaning:  "configuration set that publishes delivery events",
+				Meaning:  "configuration set that publishes delivery reports",
 				Example:  "shop",
 				Optional: true,
 				Check:    checkIdentifier,
@@ -293,7 +293,7 @@ func smsVendors() []Vendor {
 				},
 				{
 					Name:     "VONAGE_STATUS_URL",
-					Meaning:  "URL that receives delivery receipts instead of the account's webhook",
+					Meaning:  "URL that receives delivery reports instead of the account's webhook",
 					Example:  "https://shop.example/reports/vonage",
 					Optional: true,
 					Secret:   true,

@@ -55,7 +55,7 @@ type (
 		_         struct{} `additionalProperties:"true"`
 		Pending   int64    `json:"pending"`
 		Delivered int64    `json:"delivered"`
-		GivenUp   int64    `json:"givenUp" doc:"Parked events, including those held for a disabled endpoint"`
+		GivenUp   int64    `json:"givenUp" doc:"Events that are no longer retried, including those kept for a disabled endpoint"`
 	}
 	demoReceiptBody struct {
 		_            struct{} `additionalProperties:"true"`
@@ -107,7 +107,7 @@ func (h *Handler) addMountedRoutes() {
 			Method:      http.MethodPost,
 			Path:        "/webhooks/mock",
 			Summary:     "Receive an event (demo)",
-			Description: "A webhook endpoint for testing. It verifies the signature, stores event IDs and counts duplicate deliveries.",
+			Description: "A webhook endpoint for testing. It verifies the signature, stores event IDs and counts duplicates.",
 			Tags:        []string{"webhooks"},
 		},
 		Successes: route.OK[demoReceiptBody]("Received"),

@@ -4,7 +4,7 @@ package api
 type Policy struct {
 	Essential   bool            `json:"essential,omitempty" doc:"Exempt the category from limits and quiet hours, including overrides. Allowed only in a default policy"`
 	Unsubscribe bool            `json:"unsubscribe,omitempty" doc:"Add unsubscribe links and headers. If the default policy sets it, it also applies to overrides"`
-	Limits      []CategoryLimit `json:"limits,omitempty" decode:"categoryLimit" maxItems:"10" doc:"Limits per recipient. A delivery must satisfy all of them"`
+	Limits      []CategoryLimit `json:"limits,omitempty" decode:"categoryLimit" maxItems:"10" doc:"Limits per recipient. A message must satisfy all of them"`
 	QuietHours  []QuietHours    `json:"quietHours,omitempty" maxItems:"50" doc:"Periods of the recipient's local time in which no attempt starts"`
 	TimeZone    string          `json:"timeZone,omitempty" doc:"The IANA time zone for notifications that have none. Required with quietHours"`
 
