@@ -8,17 +8,17 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 )
 
-// RateLimit allows each recipient at most Max deliveries in any sliding Window, across all workers. Configure the same
+// RateLimit allows each recipient at most Max attempts in any sliding Window, across all workers. Configure the same
 // limits on every worker.
 //
-// A delivery must satisfy every limit. A limit counts the deliveries that notifyq's workers start, successful or not. A
+// An attempt must satisfy every limit. A limit counts the attempts that notifyq's workers start, successful or not. A
 // retry within the window reuses the job's slot. After a worker crash, the slot counts from the job's next attempt.
 //
 // A job over the limit books the next free slot. A PriorityHigh job takes the next slot that no other PriorityHigh job
 // has booked, and the jobs that it displaces move back. Cancelling a job frees its slot for the next job that needs
 // one.
 //
-// A lowered limit applies from the next delivery. After a limit is raised, waiting jobs keep their booked slots and new
+// A lowered limit applies from the next attempt. After a limit is raised, waiting jobs keep their booked slots and new
 // jobs use the additional ones.
 //
 // A job with no free slot before its ExpiresAt books nothing and expires. A worker logs one warning if a limit without
@@ -34,8 +34,8 @@ type RateLimit struct {
 	// Channel limits one channel together with its subchannels, such as PUSH with PUSH.ios. Empty counts all channels together.
 	Channel Channel
 
-	// Reserve keeps that many of the Max deliveries for PriorityHigh jobs: any other job waits while the window has Max
-	// minus Reserve deliveries of any priority. It must be less than Max.
+	// Reserve keeps that many of the Max attempts for PriorityHigh jobs: any other job waits while the window has Max
+	// minus Reserve attempts of any priority. It must be less than Max.
 	Reserve int
 }
 

@@ -12,11 +12,11 @@ type Policy struct {
 	// WorkerConfig.RateLimits still apply. An override cannot be essential.
 	Essential bool
 
-	// Unsubscribe lets recipients opt out of the category: every delivery without a cc gets a Delivery.UnsubscribeURL. It requires
+	// Unsubscribe lets recipients opt out of the category: every job without a cc gets a Delivery.UnsubscribeURL. It requires
 	// WorkerConfig.UnsubscribeURL and excludes Essential. If the default policy sets it, it also applies to overrides.
 	Unsubscribe bool
 
-	// Limits has at most 10 entries. A delivery must satisfy all of them.
+	// Limits has at most 10 entries. An attempt must satisfy all of them.
 	Limits []CategoryLimit
 
 	// QuietHours has at most 50 entries. They may overlap, but must not cover the whole week.

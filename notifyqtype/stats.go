@@ -41,7 +41,7 @@ type OutcomesParams struct {
 	Channel Channel       // empty means all channels
 }
 
-// Outcomes counts a channel's delivery results in one time step. Workers flush their counts every 10 s, so the
+// Outcomes counts the results of a channel's attempts in one time step. Workers flush their counts every 10 s, so the
 // latest minute is incomplete and a crashed worker loses its last counts. Jobs that finish without an attempt, such as
 // expired jobs, are not counted.
 type Outcomes struct {
@@ -53,7 +53,7 @@ type Outcomes struct {
 	Failed       int
 	DeadLettered int
 
-	// MeanLate and MostLate are the mean and maximum delay between the due time and the start of delivery.
+	// MeanLate and MostLate are the mean and maximum delay between the due time and the start of the attempt.
 	MeanLate time.Duration
 	MostLate time.Duration
 }
