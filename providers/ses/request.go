@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/notifyq/notifyq/internal/cloud/awsauth"
-	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/providers/internal/email"
 	"github.com/notifyq/notifyq/providers/internal/email/render"
@@ -111,8 +110,7 @@ func (r requestBuilder) buildRequest(ctx context.Context, baseURL string, msg *e
 		body.ReplyToAddresses = emailapi.Addresses(msg.ReplyTo...)
 		body.Content.Template = newTemplate(msg, &files)
 	} else {
-		messageID := msg.Key + "@" + mailaddr.Domain(msg.From.Email)
-		rendered := render.Message(messageID, *msg)
+		rendered := render.Message(msg.DefaultID(), *msg)
 		body.Content.Raw = &raw{Data: files.Add(rendered)}
 	}
 

@@ -1,7 +1,6 @@
 package smtp
 
 import (
-	"errors"
 	"sync"
 
 	"github.com/google/uuid"
@@ -12,9 +11,6 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/email"
 	"github.com/notifyq/notifyq/providers/internal/email/render"
 )
-
-// errNoKey guards the Message-ID: equal ids would make receivers drop all messages but the first.
-var errNoKey = errors.New("the delivery has no key")
 
 // outgoingEmail is a rendered email.
 type outgoingEmail struct {
@@ -39,7 +35,7 @@ func (m *outgoingEmail) release() {
 // compose validates and renders a delivery before any connection is used. Its errors are permanent.
 func (p *Provider) compose(d notifyq.Delivery) (*outgoingEmail, error) {
 	if d.Key == uuid.Nil {
-		return nil, errNoKey
+		return nil, email.ErrNoKey
 	}
 
 	m, err := email.PrepareForSMTP(d, email.Sender{From: p.from, Allowed: p.cfg.Senders})

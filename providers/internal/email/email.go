@@ -15,6 +15,9 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/payload"
 )
 
+// ErrNoKey guards the Message-ID: equal ids would make receivers drop all messages but the first.
+var ErrNoKey = errors.New("the delivery has no key")
+
 // Message is a validated email. From is set, every attachment has a type, and no recipient appears twice.
 type Message struct {
 	message.Email
@@ -117,6 +120,9 @@ func (m *Message) Drop(address, reason string) {
 	m.Dropped++
 	m.Warn(m.Field(address) + " was refused: " + reason)
 }
+
+// DefaultID returns the Message-ID in the sender's domain, without brackets. Bounces are matched by the key before the @.
+func (m *Message) DefaultID() string { return m.Key + "@" + mailaddr.Domain(m.From.Email) }
 
 // Recipients returns the bare To, Cc and Bcc addresses, in that order.
 func (m *Message) Recipients() []string {
