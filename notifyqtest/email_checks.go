@@ -10,22 +10,37 @@ import (
 	"github.com/notifyq/notifyq/message"
 )
 
-// checkEmail checks what message.ComposeEmail does for a provider, if the harness sets Request.Email.
-func checkEmail(tr *providerTrial) {
-	a := tr.newAttempt("")
-	tr.expectAccepted(a)
-	if tr.emailRequest(a).Email == nil {
-		return
+// emailChecks check what message.ComposeEmail does for a provider. Each feature that a vendor may lack has its own, so that
+// it can be waived alone.
+func emailChecks() []providerCheck {
+	return []providerCheck{
+		{"EmailHasAnAllowedSender", withEmail(checkEmailSender)},
+		{"EmailRecipientMayHaveAName", withEmail(checkEmailRecipient)},
+		{"EmailKeepsHeaders", withEmail(checkEmailHeaders)},
+		{"EmailKeepsSubject", withEmail(checkEmailSubject)},
+		{"EmailKeepsHTML", withEmail(checkEmailHTML)},
+		{"EmailKeepsTextBesideHTML", withEmail(checkEmailTextBesideHTML)},
+		{"EmailKeepsReplyTo", withEmail(checkEmailReplyTo)},
+		{"EmailKeepsCc", withEmail(checkEmailCc)},
+		{"EmailKeepsBcc", withEmail(checkEmailBcc)},
+		{"EmailKeepsAttachments", withEmail(checkEmailAttachments)},
+		{"EmailKeepsInlineImages", withEmail(checkEmailInlineImages)},
+		{"EmailKeepsTemplate", withEmail(checkEmailTemplate)},
 	}
-	if tr.receivedEmail(a).From.Email == "" {
-		tr.faultf("an email without \"from\" has no sender, want the configured one; see message.ComposeEmail")
-	}
+}
 
-	checkEmailHeaders(tr)
-	checkEmailSender(tr)
-	checkEmailRecipient(tr)
-	checkEmailParts(tr)
-	checkEmailTemplate(tr)
+// withEmail runs check only if the harness sets Request.Email.
+func withEmail(check func(*providerTrial)) func(*providerTrial) {
+	return func(tr *providerTrial) {
+		a := tr.newAttempt("")
+		tr.expectAccepted(a)
+		if tr.emailRequest(a).Email == nil {
+			tr.note = "not checked: the harness does not set Request.Email"
+			return
+		}
+
+		check(tr)
+	}
 }
 
 func checkEmailHeaders(tr *providerTrial) {
@@ -52,6 +67,12 @@ func checkEmailHeaders(tr *providerTrial) {
 
 func checkEmailSender(tr *providerTrial) {
 	const from = "billing@tenant.example"
+
+	plain := tr.newAttempt("")
+	tr.expectAccepted(plain)
+	if tr.receivedEmail(plain).From.Email == "" {
+		tr.faultf("an email without \"from\" has no sender, want the configured one; see message.ComposeEmail")
+	}
 
 	listed := tr.newEmail("from", `"`+from+`"`)
 	listed.Senders = []string{from}
@@ -88,25 +109,50 @@ func checkEmailRecipient(tr *providerTrial) {
 	}
 }
 
-func checkEmailParts(tr *providerTrial) {
-	const address = "bob@example.com"
-	only := func(list []message.Address) bool { return len(list) == 1 && list[0].Email == address }
-
+func checkEmailSubject(tr *providerTrial) {
 	tr.expectPart("subject", `"Order 42"`, func(e message.Email) bool { return e.Subject == "Order 42" })
-	tr.expectPart("html", `"<p>Hi</p>"`, func(e message.Email) bool { return strings.Contains(e.HTML, "<p>Hi</p>") })
-	tr.expectPart("replyTo", `"`+address+`"`, func(e message.Email) bool { return only(e.ReplyTo) })
-	tr.expectPart("cc", `"`+address+`"`, func(e message.Email) bool { return only(e.Cc) })
-	tr.expectPart("bcc", `"`+address+`"`, func(e message.Email) bool {
-		disclosed := slices.ContainsFunc(e.Cc, func(a message.Address) bool { return a.Email == address })
-		return only(e.Bcc) && !disclosed
+}
+
+func checkEmailHTML(tr *providerTrial) {
+	tr.expectIntact(tr.newHTMLEmail("<p>Hi</p>"), "html", func(e message.Email) bool { return strings.Contains(e.HTML, "<p>Hi</p>") })
+}
+
+func checkEmailTextBesideHTML(tr *providerTrial) {
+	a := tr.newHTMLEmail("<p>Hi</p>")
+	tr.expectIntact(a, "text", func(message.Email) bool { return strings.Contains(tr.emailRequest(a).Text, a.marker) })
+}
+
+const copyAddress = "bob@example.com"
+
+func isCopyAddress(a message.Address) bool { return a.Email == copyAddress }
+
+func hasOnlyCopyAddress(list []message.Address) bool { return len(list) == 1 && isCopyAddress(list[0]) }
+
+func checkEmailReplyTo(tr *providerTrial) {
+	tr.expectPart("replyTo", `"`+copyAddress+`"`, func(e message.Email) bool { return hasOnlyCopyAddress(e.ReplyTo) })
+}
+
+func checkEmailCc(tr *providerTrial) {
+	tr.expectPart("cc", `"`+copyAddress+`"`, func(e message.Email) bool { return hasOnlyCopyAddress(e.Cc) })
+}
+
+func checkEmailBcc(tr *providerTrial) {
+	tr.expectPart("bcc", `"`+copyAddress+`"`, func(e message.Email) bool {
+		disclosed := slices.ContainsFunc(e.Cc, isCopyAddress)
+		return hasOnlyCopyAddress(e.Bcc) && !disclosed
 	})
+}
+
+func checkEmailAttachments(tr *providerTrial) {
 	tr.expectPart("attachments", `[{"name":"note.txt","content":"aGk="}]`, func(e message.Email) bool {
 		return len(e.Attachments) == 1 && e.Attachments[0].Name == "note.txt" && string(e.Attachments[0].Content) == "hi"
 	})
+}
 
-	inline := tr.newEmail("attachments", `[{"name":"logo.png","content":"aGk=","contentId":"logo"}]`)
-	tr.setMember(&inline, "html", `"<img src=\"cid:logo\">"`)
-	tr.expectIntact(inline, "contentId", func(e message.Email) bool { return len(e.Attachments) == 1 && e.Attachments[0].ContentID == "logo" })
+func checkEmailInlineImages(tr *providerTrial) {
+	a := tr.newHTMLEmail(`<img src="cid:logo">`)
+	tr.setMember(&a, "attachments", `[{"name":"logo.png","content":"aGk=","contentId":"logo"}]`)
+	tr.expectIntact(a, "contentId", func(e message.Email) bool { return len(e.Attachments) == 1 && e.Attachments[0].ContentID == "logo" })
 }
 
 // checkEmailTemplate catches a blank email. Its request has no text to be found by.
@@ -154,6 +200,14 @@ func (tr *providerTrial) expectIntact(a attempt, member string, intact func(mess
 func (tr *providerTrial) newEmail(member, value string) attempt {
 	a := tr.newAttempt("")
 	tr.setMember(&a, member, value)
+	return a
+}
+
+// newHTMLEmail returns a new attempt with text and HTML. Both have the marker, so its request is found if the vendor takes only one.
+func (tr *providerTrial) newHTMLEmail(html string) attempt {
+	a := tr.newAttempt("")
+	value, _ := json.Marshal(html + a.marker)
+	tr.setMember(&a, "html", string(value))
 	return a
 }
 

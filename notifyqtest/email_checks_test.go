@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -51,43 +52,63 @@ func emailService(useSenders bool, mistake emailMistake) HTTPService {
 func TestBrokenEmailProvidersAreCaught(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	run := func(s HTTPService) error {
-		return providerCheck{try: checkEmail}.run(t.Context(), s.Open(t), defaultLimits())
-	}
 	drops := func(header string) emailMistake {
 		return func(m *message.OutgoingEmail, _ notifyq.Delivery) { delete(m.Headers, header) }
 	}
+	expect := func(s HTTPService, name, want string) {
+		checks := emailChecks()
+		i := slices.IndexFunc(checks, func(check providerCheck) bool { return check.name == name })
+		require.ErrorContains(t, checks[i].run(t.Context(), s.Open(t), defaultLimits()).joinedError(), want)
+	}
 
 	none := func(*message.OutgoingEmail, notifyq.Delivery) {}
-	require.NoError(t, run(emailService(true, none)))
+	require.Empty(t, failedChecks(t, emailService(true, none).Open, "Email"))
 
-	err := run(emailService(false, none))
-	require.ErrorContains(t, err, "which Delivery.Senders allows")
-	require.ErrorContains(t, err, "not in Delivery.Senders")
+	expect(emailService(false, none), "EmailHasAnAllowedSender", "which Delivery.Senders allows")
+	expect(emailService(false, none), "EmailHasAnAllowedSender", "not in Delivery.Senders")
 
-	for want, mistake := range map[string]emailMistake{
-		"List-Unsubscribe is":      drops("List-Unsubscribe"),
-		"List-Unsubscribe-Post is": drops("List-Unsubscribe-Post"),
-		"X-Order is":               drops("X-Order"),
-		`"subject" must`:           func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.Subject = "" },
-		`"html" must`:              func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.HTML = "" },
-		`"replyTo" must`:           func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.ReplyTo = nil },
-		`"cc" must`:                func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.Cc = nil },
-		`"bcc" must`:               func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.Cc = append(m.Cc, m.Bcc...) },
-		`"attachments" must`:       func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.Attachments = nil },
-		`"template" must`:          func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.Template = nil },
-		"has no sender":            func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.From = message.Address{} },
-		`"contentId" must`: func(m *message.OutgoingEmail, _ notifyq.Delivery) {
-			for i := range m.Attachments {
-				m.Attachments[i].ContentID = ""
-			}
+	mistakes := map[string]map[string]emailMistake{
+		"EmailHasAnAllowedSender": {
+			"has no sender": func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.From = message.Address{} },
+			"without an allow-list": func(m *message.OutgoingEmail, d notifyq.Delivery) {
+				requested, _ := message.ParseEmail(d.Payload)
+				m.From = requested.From
+			},
 		},
-		"the recipient's address": func(m *message.OutgoingEmail, d notifyq.Delivery) { m.To.Email = d.Recipient },
-		"without an allow-list": func(m *message.OutgoingEmail, d notifyq.Delivery) {
-			requested, _ := message.ParseEmail(d.Payload)
-			m.From = requested.From
+		"EmailRecipientMayHaveAName": {
+			"the recipient's address": func(m *message.OutgoingEmail, d notifyq.Delivery) { m.To.Email = d.Recipient },
 		},
-	} {
-		require.ErrorContains(t, run(emailService(true, mistake)), want)
+		"EmailKeepsHeaders": {
+			"List-Unsubscribe is":      drops("List-Unsubscribe"),
+			"List-Unsubscribe-Post is": drops("List-Unsubscribe-Post"),
+			"X-Order is":               drops("X-Order"),
+		},
+		"EmailKeepsSubject": {`"subject" must`: func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.Subject = "" }},
+		"EmailKeepsHTML":    {`"html" must`: func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.HTML = "" }},
+		"EmailKeepsTextBesideHTML": {
+			`"text" must`: func(m *message.OutgoingEmail, _ notifyq.Delivery) {
+				if m.HTML != "" {
+					m.Text = ""
+				}
+			},
+		},
+		"EmailKeepsReplyTo":     {`"replyTo" must`: func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.ReplyTo = nil }},
+		"EmailKeepsCc":          {`"cc" must`: func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.Cc = nil }},
+		"EmailKeepsBcc":         {`"bcc" must`: func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.Cc = append(m.Cc, m.Bcc...) }},
+		"EmailKeepsAttachments": {`"attachments" must`: func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.Attachments = nil }},
+		"EmailKeepsTemplate":    {`"template" must`: func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.Template = nil }},
+		"EmailKeepsInlineImages": {
+			`"contentId" must`: func(m *message.OutgoingEmail, _ notifyq.Delivery) {
+				for i := range m.Attachments {
+					m.Attachments[i].ContentID = ""
+				}
+			},
+		},
+	}
+	for _, check := range emailChecks() {
+		require.NotEmpty(t, mistakes[check.name], check.name)
+		for want, mistake := range mistakes[check.name] {
+			expect(emailService(true, mistake), check.name, want)
+		}
 	}
 }

@@ -168,7 +168,7 @@ func failedChecks(t *testing.T, open func(*testing.T) ProviderHarness, prefix st
 			continue
 		}
 
-		if err := check.run(t.Context(), open(t), defaultLimits()); err != nil {
+		if err := check.run(t.Context(), open(t), defaultLimits()).joinedError(); err != nil {
 			t.Log(err)
 			failed = append(failed, check.name)
 		}

@@ -46,6 +46,9 @@ type HTTPService struct {
 	// WithTokenURL optionally creates a provider that requests its credentials from url, which is also its API URL.
 	// The suite never responds there, and checks that Deliver still returns when its context is done.
 	WithTokenURL func(url string) (notifyq.Provider, error)
+
+	// Waivers optionally maps the name of each check that the vendor cannot pass to the reason. See [TestProvider].
+	Waivers map[string]string
 }
 
 // HTTPAnswer is a canned response of an HTTPService.
@@ -123,6 +126,8 @@ func (h *httpHarness) Provider() notifyq.Provider { return h.provider }
 func (h *httpHarness) Notification(text string) notifyq.Delivery {
 	return h.HTTPService.Notification(text)
 }
+
+func (h *httpHarness) Waivers() map[string]string { return h.HTTPService.Waivers }
 
 func (h *httpHarness) Requests() []Request {
 	h.mu.Lock()

@@ -17,7 +17,7 @@ type providerCheck struct {
 }
 
 func providerChecks() []providerCheck {
-	return []providerCheck{
+	checks := []providerCheck{
 		{"AcceptedTextArrivesWhole", checkProviderAccepts},
 		{"RefusalIsPermanent", checkErrorClass(Rejects, "notifyq.Permanent", notifyq.IsPermanent)},
 		{"DeferralNamesItsTime", checkErrorClass(Defers, "notifyq.RetryAfter or SlowDown with 7 s", isDeferred)},
@@ -38,15 +38,15 @@ func providerChecks() []providerCheck {
 		{"TokenRequestEndsWithTheContext", checkProviderToken},
 		{"BatchHasAResultPerItem", withBatches(checkBatchResults)},
 		{"BatchFailureAppliesToEveryItem", withBatches(checkBatchFailures)},
-		{"EmailIsComposed", checkEmail},
 	}
+	return append(checks, emailChecks()...)
 }
 
-// run returns the contract violations as one joined error.
-func (c providerCheck) run(ctx context.Context, h ProviderHarness, l limits) error {
+// run returns the finished trial, which has the contract violations.
+func (c providerCheck) run(ctx context.Context, h ProviderHarness, l limits) *providerTrial {
 	tr := &providerTrial{ProviderHarness: h, ctx: ctx, limits: l}
 	c.try(tr)
-	return tr.joinedError()
+	return tr
 }
 
 func checkProviderAccepts(tr *providerTrial) {

@@ -328,7 +328,7 @@ func TestBrokenProvidersAreCaught(t *testing.T) {
 			checks := providerChecks()
 			i := slices.IndexFunc(checks, func(check providerCheck) bool { return check.name == c.caught })
 			require.GreaterOrEqual(t, i, 0, c.caught)
-			err := checks[i].run(t.Context(), referenceService(c.change).Open(t), hurried())
+			err := checks[i].run(t.Context(), referenceService(c.change).Open(t), hurried()).joinedError()
 			require.Error(t, err)
 			t.Log(err)
 		})
@@ -338,7 +338,7 @@ func TestBrokenProvidersAreCaught(t *testing.T) {
 func TestEveryProviderCheckCatchesSomething(t *testing.T) {
 	t.Parallel()
 	for _, check := range providerChecks() {
-		found := check.name == "EmailIsComposed" // see TestBrokenEmailProvidersAreCaught
+		found := strings.HasPrefix(check.name, "Email") // see TestBrokenEmailProvidersAreCaught
 		for _, c := range brokenProviders() {
 			found = found || c.caught == check.name
 		}

@@ -21,6 +21,7 @@ type providerTrial struct {
 	ProviderHarness
 	ctx    context.Context
 	limits limits
+	note   string // for the test's log
 	faults
 }
 
@@ -128,7 +129,8 @@ func (tr *providerTrial) expectRequests(a attempt, n int) {
 func (tr *providerTrial) requestsFor(a attempt) []Request {
 	var found []Request
 	for _, r := range tr.Requests() {
-		if strings.Contains(r.Text, a.marker) {
+		inHTML := r.Email != nil && strings.Contains(r.Email.HTML, a.marker)
+		if inHTML || strings.Contains(r.Text, a.marker) {
 			found = append(found, r)
 		}
 	}

@@ -25,6 +25,7 @@ type Request struct {
 	// Email turns on the checks for email providers, if it is not nil. It needs the addresses, Subject, HTML, Headers,
 	// the template's ID, and each attachment's Name, Content and ContentID. Read the addresses as the vendor would: parse
 	// "Ann <ann@example.com>" only in a field that allows a name. Recipient is then the bare address, and Text is the plain-text body.
+	// For a MIME message, use [ReadMIME].
 	Email *message.Email
 }
 
@@ -70,10 +71,23 @@ type ProviderHarness interface {
 //   - with Request.Email, the unsubscribe headers and the parts of the email arrive, a tenant can use only its allowed
 //     senders, and a recipient can have a name;
 //   - no goroutines leak.
+//
+// If the vendor cannot pass a check, waive it with [HTTPService.Waivers], or give your own harness the same map as a method:
+//
+//	func (h *harness) Waivers() map[string]string {
+//		return map[string]string{"EmailKeepsTextBesideHTML": "Acme takes only one body"}
+//	}
+//
+// A check has the name of its subtest. A waived check still runs. If it fails, its subtest is skipped, and go test -v shows the
+// reason. If it passes, the suite fails, because the waiver would hide a later fault. An unknown name or an empty reason fails too.
 func TestProvider(t *testing.T, open func(t *testing.T) ProviderHarness) {
+	runCheck(t, "WaiversAreValid", func(t *testing.T) error {
+		return validateWaivers(waiversOf(open(t)))
+	})
+
 	for _, check := range providerChecks() {
 		runCheck(t, check.name, func(t *testing.T) error {
-			return check.run(t.Context(), open(t), defaultLimits())
+			return check.runWithWaiver(t, open(t))
 		})
 	}
 }

@@ -59,11 +59,12 @@ func TestContract(t *testing.T) {
 				return notifyqtest.Request{Email: &message.Email{Template: &message.Template{ID: stored.TemplateName}}}
 			}
 
-			e, err := vendortest.ReadEmail(m.Content.Raw.Data, envelope)
+			received, err := notifyqtest.ReadMIME(m.Content.Raw.Data, envelope)
 			if err != nil {
 				return notifyqtest.Request{}
 			}
-			return notifyqtest.Request{Key: m.EmailTags[0].Value, Recipient: envelope[0], Text: e.Text, Email: e}
+			received.Key = m.EmailTags[0].Value
+			return received
 		},
 		Answers: map[notifyqtest.Behaviour]notifyqtest.HTTPAnswer{
 			notifyqtest.Accepts: {Status: 200, Body: `{"MessageId":"1"}`},

@@ -13,7 +13,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/notifyqtest"
-	"github.com/notifyq/notifyq/providers/internal/vendorapi/vendortest"
 )
 
 // harness is a provider and a server whose reply to each message is configurable.
@@ -78,15 +77,13 @@ func (h *harness) greet(c *gosmtp.Conn) error {
 }
 
 func (h *harness) response(s *serverSession) error {
-	envelope := strings.Fields(s.now.to)
-	e, err := vendortest.ReadEmail([]byte(s.now.data), envelope)
+	received, err := notifyqtest.ReadMIME([]byte(s.now.data), strings.Fields(s.now.to))
 	if err != nil {
 		return err
 	}
 
-	key, _, _ := strings.Cut(strings.Trim(e.Headers["Message-Id"], "<>"), "@")
 	h.mu.Lock()
-	h.requests = append(h.requests, notifyqtest.Request{Key: key, Recipient: envelope[0], Text: e.Text, Email: e})
+	h.requests = append(h.requests, received)
 	h.mu.Unlock()
 	now, changed := h.behaviour()
 	switch now {
