@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/providers/rawemail"
 	"github.com/notifyq/notifyq/providers/vendorhttp"
 )
 
@@ -84,6 +85,45 @@ func TestCustomProviderConforms(t *testing.T) {
 			notifyqtest.Bars:    {Status: 401},
 		},
 	}.Open)
+}
+
+// The tests of notifyqtest run the suite with this waiver.
+var _ = notifyqtest.HTTPService{
+	Waivers: map[string]string{"EmailKeepsTextBesideHTML": "Acme takes only one body"},
+}
+
+func TestCustomProviderSendsMIME(t *testing.T) {
+	t.Parallel()
+	type acmeRequest struct {
+		MIME []byte
+		To   []string
+	}
+
+	var sent acmeRequest
+	deliver := func(d notifyq.Delivery, mail message.OutgoingEmail) (notifyq.Receipt, error) {
+		raw, err := rawemail.Render(d, mail)
+		if err != nil {
+			return notifyq.Receipt{}, err
+		}
+		body, _ := json.Marshal(acmeRequest{MIME: raw.Data, To: raw.Recipients})
+
+		return notifyq.Receipt{}, json.Unmarshal(body, &sent)
+	}
+
+	d := notifyq.Delivery{
+		Key:       [16]byte{1},
+		Recipient: "ann@example.com",
+		Payload:   []byte(`{"subject":"Hi","text":"Hello","bcc":"bob@example.com"}`),
+	}
+	mail, err := message.ComposeEmail(d, message.Address{Email: "shop@example.com"}, nil)
+	require.NoError(t, err)
+	_, err = deliver(d, mail)
+	require.NoError(t, err)
+
+	received, err := notifyqtest.ReadMIME(sent.MIME, sent.To)
+	require.NoError(t, err)
+	require.Equal(t, "Hello", received.Text)
+	require.Equal(t, mail.Bcc, received.Email.Bcc)
 }
 
 // acmeAnswering returns the guide's provider for a vendor that always gives one response.
