@@ -78,6 +78,12 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 		return job, action.Invalid("Recipient", brokenRule)
 	}
 
+	// A notice follows the stored category, which an operator may have changed.
+	isNotice := c.base().Options.Notice != nil
+	if !n.Sensitive && !isNotice && c.base().Users.IsSensitive(n.Category) {
+		return job, action.Invalid("Sensitive", "must be true, because the category is declared as sensitive")
+	}
+
 	converted, err := c.base().ConvertRecipient(n.Channel, n.Recipient)
 	if err != nil {
 		return job, err

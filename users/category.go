@@ -42,11 +42,12 @@ type Category struct {
 	// Via has 1 to 8 channels.
 	Via []Via
 
-	// Priority applies to the notices that set none. It defaults to normal. Like Sensitive, it does not apply to a
+	// Priority applies to the notices that set none. It defaults to normal. It does not apply to a
 	// [notifyq.Notification] in this category. A high or sensitive category cannot offer digests or quiet hours.
 	Priority notifyq.Priority `json:",omitzero"`
 
-	// Sensitive makes every notice sensitive; see [Notice]. The category then cannot have [Inbox] or a digest.
+	// Sensitive makes every notice sensitive; see [Notice]. The category then cannot have [Inbox] or a digest. A
+	// [notifyq.Notification] in this category must set Sensitive itself. The client of [Open] refuses one that does not.
 	Sensitive bool `json:",omitzero"`
 }
 

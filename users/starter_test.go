@@ -112,3 +112,52 @@ func TestDeletingASensitiveCategoryErasesItsRequests(t *testing.T) {
 	a.requireNowhere(loginCode)
 	require.Equal(t, 1, a.count("notice_requests where options ? 'data'"), "the other request can still be retried")
 }
+
+func TestASensitiveCategoryRefusesAJobThatIsNotSensitive(t *testing.T) {
+	t.Parallel()
+	a := newStarterApp(t)
+	ctx := t.Context()
+
+	const scheduleSQL = `select coalesce(detail, '') from %s.schedule_json(jsonb_build_object('idempotencyKey', $1::text, 'channel', 'EMAIL',
+		'recipient', 'ann@example.com', 'payload', $2::text::jsonb, 'category', $3::text, 'sensitive', $4::boolean))`
+	const payload = `{"subject": "Your code", "text": "` + loginCode + `"}`
+
+	for _, tc := range []struct {
+		category           string
+		sensitive, refused bool
+	}{
+		{category: "login-code", refused: true},
+		{category: "Login-Code", refused: true},
+		{category: "login-code", sensitive: true},
+		{category: "welcome"},
+	} {
+		key := fmt.Sprint(tc)
+		_, err := a.queue.Schedule(ctx, notifyq.Notification{
+			IdempotencyKey: key,
+			Channel:        email,
+			Recipient:      "ann@example.com",
+			Payload:        []byte(payload),
+			Category:       tc.category,
+			Sensitive:      tc.sensitive,
+		})
+
+		var detail string
+		row := a.pool.QueryRow(ctx, fmt.Sprintf(scheduleSQL, a.db.Schema), "sql "+key, payload, tc.category, tc.sensitive)
+		require.NoError(t, row.Scan(&detail))
+
+		if !tc.refused {
+			require.NoError(t, err, key)
+			require.Empty(t, detail, key)
+			continue
+		}
+
+		requireInvalid(t, "Sensitive", err)
+		require.Contains(t, detail, "sensitive: must be true")
+		a.requireNowhere(loginCode)
+	}
+
+	// An operator's change still decides about notices.
+	a.put(person("ann", home))
+	require.NoError(t, a.SetCategory(ctx, "login-code", users.Category{Via: []users.Via{{Channel: email}}}))
+	require.Len(t, a.notify(users.Notice{Key: "code", Category: "login-code", To: []string{"ann"}, Data: []byte(codeData)}).Jobs, 1)
+}

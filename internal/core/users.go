@@ -2,7 +2,10 @@ package core
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -29,6 +32,17 @@ type Users struct {
 type SharedUsers struct {
 	mu    sync.Mutex
 	users Users
+
+	sensitive atomic.Pointer[[]string] // the categories that this process has declared as sensitive
+}
+
+// DeclareSensitive replaces the list of sensitive categories.
+func (s *SharedUsers) DeclareSensitive(categories []string) { s.sensitive.Store(&categories) }
+
+// IsSensitive reports whether this process has declared a category as sensitive. Like policies, it ignores case.
+func (s *SharedUsers) IsSensitive(category string) bool {
+	declared := s.sensitive.Load()
+	return declared != nil && slices.ContainsFunc(*declared, func(name string) bool { return strings.EqualFold(name, category) })
 }
 
 // Get returns what package users has added, or else the zero value.

@@ -597,6 +597,15 @@ begin
         return;
     end if;
 
+    -- A role needs no access to the categories to schedule a job.
+    if job_category is not null and is_sensitive is not true and has_column_privilege('{{.Schema}}.user_categories', 'name', 'select')
+        and has_column_privilege('{{.Schema}}.user_categories', 'definition', 'select') then
+        if exists (select from {{.Schema}}.user_categories c
+                    where lower(c.name collate "C") = lower(job_category collate "C") and c.definition ->> 'Sensitive' = 'true') then
+            rejection := coalesce(rejection, 'sensitive: must be true, because the category is declared as sensitive');
+        end if;
+    end if;
+
     due_at := coalesce((job ->> 'send_at')::timestamptz,
         statement_timestamp() + coalesce(job ->> 'delay', '0')::numeric::bigint * interval '1 microsecond');
     job_priority := coalesce(job ->> 'priority', '2');
