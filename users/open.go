@@ -143,7 +143,16 @@ func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
 	if err := client.declare(ctx, s.Categories); err != nil {
 		return nil, err
 	}
+
+	if len(s.Worker.Providers) > 0 && s.hasUnsubscribeLinks() && !strings.HasPrefix(strings.ToLower(s.Config.URL), "https:") {
+		client.warnAlways(ctx, "open", "Config.URL does not begin with https://, which one-click unsubscribe requires. "+
+			"In production, use your site's address as seen from the internet.")
+	}
 	return app, nil
+}
+
+func (s *Setup) hasUnsubscribeLinks() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(s.Categories)), func(d Declaration) bool { return d.Policy.Unsubscribe })
 }
 
 // channels returns the channels that this or another process serves, sorted.

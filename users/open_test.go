@@ -576,3 +576,16 @@ func TestOpenDeclaresAPolicyAlone(t *testing.T) {
 	require.NoError(t, err)
 	require.NotContains(t, categories, "receipt")
 }
+
+func TestOpenWarnsOfUnsubscribeLinksWithoutHTTPS(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	for url, warns := range map[string]bool{"https://example.com": false, "http://example.com": true, "http://127.0.0.1:8080": true} {
+		var log strings.Builder
+		openApp(t, db, func(s *users.Setup, _ *users.Declaration) {
+			s.Config.URL = url
+			s.Client.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		})
+		require.Equal(t, warns, strings.Contains(log.String(), "does not begin with https://"), url)
+	}
+}
