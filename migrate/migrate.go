@@ -300,6 +300,10 @@ func (s *session) applyMigrations(ctx context.Context, from, to int) error {
 		return err
 	}
 
+	if from == 0 { // a new schema has hundreds of steps, and none is slow
+		s.stepLevel = slog.LevelDebug
+	}
+
 	started := time.Now()
 	for _, migration := range all[from:to] {
 		steps := stepsFrom(migration, from)
@@ -307,7 +311,7 @@ func (s *session) applyMigrations(ctx context.Context, from, to int) error {
 			steps = stepsForCitus(migration, s.opts.Schema, from)
 		}
 
-		s.opts.Logger.InfoContext(ctx, "migration starts", "schema", s.opts.Schema, "version", migration.Sequence, "name", migration.Name)
+		s.opts.Logger.Log(ctx, s.stepLevel, "migration starts", "schema", s.opts.Schema, "version", migration.Sequence, "name", migration.Name)
 		if err := s.runMigration(ctx, migration, steps); err != nil {
 			return explainError(fmt.Errorf("%s: %w", migration.Name, err))
 		}

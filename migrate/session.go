@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 
@@ -34,6 +35,8 @@ type session struct {
 	pool *pgxpool.Pool
 	opts runOptions
 	role string // from the connection string
+
+	stepLevel slog.Level // of the log entries for each migration and step
 
 	// begin sets these.
 	backend  uint32   // its process ID; behind a proxy, the handshake has another

@@ -88,7 +88,7 @@ func (s step) exec(ctx context.Context, conn *pgx.Conn) error {
 func (s *session) runSteps(ctx context.Context, name string, steps []step) error {
 	for _, st := range steps {
 		started := time.Now()
-		s.opts.Logger.InfoContext(ctx, "migration step starts", "schema", s.opts.Schema, "name", name, "step", st.description)
+		s.opts.Logger.Log(ctx, s.stepLevel, "migration step starts", "schema", s.opts.Schema, "name", name, "step", st.description)
 
 		run := s.runStep
 		if concurrentPattern.MatchString(st.sql) {
@@ -98,7 +98,7 @@ func (s *session) runSteps(ctx context.Context, name string, steps []step) error
 			return fmt.Errorf("%s: %w", st.description, err)
 		}
 
-		s.opts.Logger.InfoContext(ctx, "migration step done",
+		s.opts.Logger.Log(ctx, s.stepLevel, "migration step done",
 			"schema", s.opts.Schema,
 			"name", name,
 			"step", st.description,

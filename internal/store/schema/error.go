@@ -108,11 +108,13 @@ func (e *Error) Error() string {
 }
 
 func (e *Error) describeMissingRight() string {
+	const advice = "run the grants: migrate with DATABASE_GRANT_TO or Options.GrantTo"
+
 	switch {
 	case e.Object != "":
-		return fmt.Sprintf("role %s lacks the %s privilege on %s.%s; run the grants", e.Role, e.Right, e.Schema, e.Object)
+		return fmt.Sprintf("role %s lacks the %s privilege on %s.%s; %s", e.Role, e.Right, e.Schema, e.Object, advice)
 	case e.Right == "USAGE":
-		return fmt.Sprintf("role %s lacks the %s privilege on schema %s; run the grants", e.Role, e.Right, e.Schema)
+		return fmt.Sprintf("role %s lacks the %s privilege on schema %s; %s", e.Role, e.Right, e.Schema, advice)
 	default: // CREATE, which none of the grants gives
 		return fmt.Sprintf("role %s lacks the %s privilege on schema %s", e.Role, e.Right, e.Schema)
 	}
