@@ -28,8 +28,10 @@ func _(tx pgx.Tx, notice users.Notice, token string) {
 		},
 		"account": {
 			Via:       []users.Via{{Channel: notifyq.ChannelEmail}},
+			Priority:  notifyq.PriorityHigh,
+			Sensitive: true,                             // the links in these mails are secret
 			Policy:    &notifyq.Policy{Essential: true}, // users cannot opt out
-			Templates: []string{"reset", "welcome"},     // the default is the category's name
+			Templates: []string{"reset", "verify"},      // the default is the category's name
 		},
 	}
 

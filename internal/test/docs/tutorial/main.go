@@ -24,6 +24,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/migrate"
+	"github.com/notifyq/notifyq/recipients"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 )
@@ -97,7 +98,10 @@ func open(ctx context.Context, pool *pgxpool.Pool, schema, url string, email not
 
 	app, err := users.Open(ctx, pool, users.Setup{
 		Config: users.Config{Templates: set, URL: url}, // where unsubscribe links lead
-		Client: notifyq.ClientConfig{Schema: schema},
+		Client: notifyq.ClientConfig{
+			Schema:     schema,
+			Recipients: map[notifyq.Channel]func(string) (string, error){notifyq.ChannelEmail: recipients.Email}, // refuses a malformed address
+		},
 		Worker: notifyq.WorkerConfig{
 			Providers:      map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: email}},
 			Retention:      90 * 24 * time.Hour,
