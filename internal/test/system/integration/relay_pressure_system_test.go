@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -53,8 +54,11 @@ func TestSystemRelayHoldsABoundedAmountOfBodies(t *testing.T) {
 		b.next(p)
 	}
 
-	// The rest of the memory is kept for other topics.
-	ids = append(ids, b.publish(5, large, withTopic("other"))...)
+	// The rest of the memory is kept for other topics. These events fall due together, because one claim must find them all:
+	// their topic gets no more of that memory once its first send hangs.
+	ids = append(ids, one[[]uuid.UUID](b, `with added as (
+		insert into @outbox_events (id, topic, key, body) select gen_random_uuid(), 'other', 'k', $1 from generate_series(1, 5) returning id
+	) select array_agg(id) from added`, make([]byte, notifyq.MaxEventBodyBytes))...)
 	for range 3 {
 		require.Equal(t, "other", b.next(p).Topic)
 	}
