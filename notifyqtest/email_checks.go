@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 	"github.com/notifyq/notifyq/message"
 )
 
@@ -114,12 +115,23 @@ func checkEmailSubject(tr *providerTrial) {
 }
 
 func checkEmailHTML(tr *providerTrial) {
-	tr.expectIntact(tr.newHTMLEmail("<p>Hi</p>"), "html", func(e message.Email) bool { return strings.Contains(e.HTML, "<p>Hi</p>") })
+	const html = "<p>Hi</p>"
+	hasHTML := func(e message.Email) bool { return strings.Contains(e.HTML, html) }
+	tr.expectIntact(tr.newHTMLEmail(html), "html", hasHTML)
+
+	// A provider that refuses two bodies and drops the HTML would send this one blank.
+	alone := tr.newHTMLEmail(html)
+	alone.Payload = strictjson.WithoutMembers(alone.Payload, func(name string, _ []byte) bool { return name == "text" || name == "body" })
+	tr.expectIntact(alone, "html", hasHTML)
 }
 
 func checkEmailTextBesideHTML(tr *providerTrial) {
 	a := tr.newHTMLEmail("<p>Hi</p>")
-	tr.expectIntact(a, "text", func(message.Email) bool { return strings.Contains(tr.emailRequest(a).Text, a.marker) })
+	err := tr.deliverInTime(a)
+	if err != nil || !strings.Contains(tr.emailRequest(a).Text, a.marker) {
+		tr.faultf(`"text" must arrive beside "html", because most templates have both. `+
+			"If the vendor takes only one body, send the HTML and waive this check. Deliver returned: %v", err)
+	}
 }
 
 const copyAddress = "bob@example.com"
@@ -138,8 +150,11 @@ func checkEmailCc(tr *providerTrial) {
 
 func checkEmailBcc(tr *providerTrial) {
 	tr.expectPart("bcc", `"`+copyAddress+`"`, func(e message.Email) bool {
-		disclosed := slices.ContainsFunc(e.Cc, isCopyAddress)
-		return hasOnlyCopyAddress(e.Bcc) && !disclosed
+		disclosed := slices.ContainsFunc(e.Cc, isCopyAddress) || strings.Contains(e.Headers["Bcc"], copyAddress)
+		if disclosed {
+			tr.faultf(`"bcc" must not appear in a header, where the other recipients would see it`)
+		}
+		return hasOnlyCopyAddress(e.Bcc)
 	})
 }
 

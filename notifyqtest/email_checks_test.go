@@ -84,7 +84,14 @@ func TestBrokenEmailProvidersAreCaught(t *testing.T) {
 			"X-Order is":               drops("X-Order"),
 		},
 		"EmailKeepsSubject": {`"subject" must`: func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.Subject = "" }},
-		"EmailKeepsHTML":    {`"html" must`: func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.HTML = "" }},
+		"EmailKeepsHTML": {
+			`"html" must`: func(m *message.OutgoingEmail, _ notifyq.Delivery) { m.HTML = "" },
+			`"html" must arrive`: func(m *message.OutgoingEmail, _ notifyq.Delivery) {
+				if m.Text == "" {
+					m.HTML = ""
+				}
+			},
+		},
 		"EmailKeepsTextBesideHTML": {
 			`"text" must`: func(m *message.OutgoingEmail, _ notifyq.Delivery) {
 				if m.HTML != "" {

@@ -48,11 +48,13 @@ func TestContract(t *testing.T) {
 			if m.ReplyTo != nil {
 				e.ReplyTo = []message.Address{*m.ReplyTo}
 			}
-			if len(m.Content) > 0 {
-				e.Text = m.Content[0].Value
-			}
-			if len(m.Content) > 1 {
-				e.HTML = m.Content[1].Value
+			for _, body := range m.Content {
+				switch body.Type {
+				case "text/plain":
+					e.Text = body.Value
+				case "text/html":
+					e.HTML = body.Value
+				}
 			}
 			for _, a := range m.Attachments {
 				e.Attachments = append(e.Attachments, message.Attachment{Name: a.Filename, Content: a.Content, ContentID: a.ContentID})
