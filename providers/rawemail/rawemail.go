@@ -5,6 +5,7 @@
 package rawemail
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 
@@ -59,6 +60,18 @@ func Render(d notifyq.Delivery, mail message.OutgoingEmail) (Message, error) {
 		Recipients: withoutRepeats(msg.Recipients()),
 		Data:       render.Message(msg.DefaultID(), msg),
 	}, nil
+}
+
+// Check refuses a payload that [Render] cannot send, such as one with a vendor's template. Call it in your provider's CheckPayload.
+func Check(raw json.RawMessage) error {
+	e, err := email.Parse(raw)
+	if err != nil {
+		return err
+	}
+	if e.Template != nil {
+		return errTemplate
+	}
+	return email.CheckMistakes(raw)
 }
 
 // prepare validates everything that package render trusts, because it writes names and headers without escaping them.

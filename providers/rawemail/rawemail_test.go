@@ -259,3 +259,11 @@ func TestProviderMayAddToTheEmail(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, before, after, "Render changed its argument")
 }
+
+func TestCheckRefusesWhatRenderCannotSend(t *testing.T) {
+	t.Parallel()
+	require.NoError(t, rawemail.Check([]byte(`{"subject": "Hi", "text": "Hello"}`)))
+	require.ErrorContains(t, rawemail.Check([]byte(`{"text": "Hello"}`)), "subject")
+	require.ErrorContains(t, rawemail.Check([]byte(`{"template": {"id": "welcome"}}`)), "template")
+	require.ErrorContains(t, rawemail.Check([]byte(`{"subject": "Hi", "text": "Hello", "template": {"id": "welcome"}}`)), "template")
+}
