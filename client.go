@@ -175,6 +175,8 @@ type Client struct {
 	channelCase      *channelcase.Checker
 	intendedChannels map[Channel]string // by misspelled channel; set only by withChannels
 
+	sensitiveCategories []string // set only by withSensitiveCategories
+
 	// providerChecks is true for the entries of cfg.Payloads that only call the checks of providers.
 	providerChecks map[Channel]bool
 

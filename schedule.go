@@ -55,6 +55,11 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 		return Scheduled{}, err
 	}
 
+	c, err = c.withSensitiveCategories(ctx, c.base().Pool, []Notification{n})
+	if err != nil {
+		return Scheduled{}, err
+	}
+
 	job, err := c.withTemplateWarnings(ctx).withPolicies(ctx, c.base().Pool, []Notification{n}).newJob(n)
 	if err != nil {
 		// The request may repeat one that was valid when it was stored. A batch looks for that job before it refuses.
@@ -292,6 +297,11 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 	}
 
 	c, err = c.withChannels(ctx, q, ns)
+	if err != nil {
+		return nil, err
+	}
+
+	c, err = c.withSensitiveCategories(ctx, q, ns)
 	if err != nil {
 		return nil, err
 	}

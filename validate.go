@@ -78,9 +78,8 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 		return job, action.Invalid("Recipient", brokenRule)
 	}
 
-	// A notice follows the stored category, which an operator may have changed.
-	isNotice := c.base().Options.Notice != nil
-	if !n.Sensitive && !isNotice && c.base().Users.IsSensitive(n.Category) {
+	isCategory := func(name string) bool { return strings.EqualFold(name, n.Category) } // as policies match
+	if !n.Sensitive && slices.ContainsFunc(c.sensitiveCategories, isCategory) {
 		return job, action.Invalid("Sensitive", "must be true, because the category is declared as sensitive")
 	}
 
@@ -142,6 +141,31 @@ func (c *Client) withChannels(ctx context.Context, q store.Querier, ns []Notific
 
 	clone := *c
 	clone.intendedChannels = misspelled
+	return &clone, nil
+}
+
+// withSensitiveCategories returns a client whose newJob requires Sensitive in the sensitive categories of package users.
+func (c *Client) withSensitiveCategories(ctx context.Context, q store.Querier, ns []Notification) (*Client, error) {
+	// A notice has its category's setting. A forwarded request is already stored, and its caller has gone.
+	if c.base().Options.Notice != nil || c.base().Options.Forwarded != nil {
+		return c, nil
+	}
+	if !slices.ContainsFunc(ns, func(n Notification) bool { return n.Category != "" && !n.Sensitive }) {
+		return c, nil
+	}
+
+	read := c.base().Users.Get().SensitiveCategories
+	if read == nil {
+		return c, nil
+	}
+
+	names, err := read(ctx, q)
+	if err != nil {
+		return nil, action.DatabaseError("schedule", err)
+	}
+
+	clone := *c
+	clone.sensitiveCategories = names
 	return &clone, nil
 }
 

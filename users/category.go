@@ -8,6 +8,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/notifyq/notifyq"
@@ -47,7 +48,7 @@ type Category struct {
 	Priority notifyq.Priority `json:",omitzero"`
 
 	// Sensitive makes every notice sensitive; see [Notice]. The category then cannot have [Inbox] or a digest. A
-	// [notifyq.Notification] in this category must set Sensitive itself. The client of [Open] refuses one that does not.
+	// [notifyq.Notification] in this category must set Sensitive itself. The queue of a [Client] refuses one that does not.
 	Sensitive bool `json:",omitzero"`
 }
 
@@ -436,4 +437,29 @@ func (cat *Category) channels() iter.Seq2[Via, notifyq.Channel] {
 			}
 		}
 	}
+}
+
+// sensitiveCategories spares most jobs a round trip for the list.
+type sensitiveCategories struct {
+	store  *store.Store
+	latest atomic.Pointer[categoryNames]
+}
+
+type categoryNames struct {
+	names  []string
+	readAt time.Time
+}
+
+func (s *sensitiveCategories) names(ctx context.Context, q store.Querier) ([]string, error) {
+	if latest := s.latest.Load(); latest != nil && time.Since(latest.readAt) < time.Second {
+		return latest.names, nil
+	}
+
+	names, err := s.store.SensitiveCategories(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+
+	s.latest.Store(&categoryNames{names: names, readAt: time.Now()})
+	return names, nil
 }

@@ -157,8 +157,9 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	c.tokenKeys = tokenKeys
 
 	added := core.Users{
-		Directory:      directory{c},
-		PlainTemplates: plainTemplates,
+		Directory:           directory{c},
+		PlainTemplates:      plainTemplates,
+		SensitiveCategories: (&sensitiveCategories{store: c.store}).names,
 	}
 	if cfg.Templates != nil {
 		c.templates = core.Of(cfg.Templates)

@@ -65,17 +65,12 @@ func (c *Client) declare(ctx context.Context, all map[string]Declaration) error 
 		}
 	}
 
-	var sensitive, waiting []string
+	var waiting []string
 	for name, declaration := range all {
-		if declaration.Sensitive {
-			sensitive = append(sensitive, name)
-		}
 		if len(declaration.Policy.QuietHours) > 0 || slices.ContainsFunc(declaration.Via, Via.offersTiming) {
 			waiting = append(waiting, name)
 		}
 	}
-
-	c.base.Users.DeclareSensitive(sensitive)
 	c.warnOfWaits(ctx, "open", waiting...)
 	return nil
 }

@@ -5,7 +5,9 @@ import (
 	"io/fs"
 	"log/slog"
 	"testing"
+	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -156,8 +158,17 @@ func TestASensitiveCategoryRefusesAJobThatIsNotSensitive(t *testing.T) {
 		a.requireNowhere(loginCode)
 	}
 
-	// An operator's change still decides about notices.
-	a.put(person("ann", home))
-	require.NoError(t, a.SetCategory(ctx, "login-code", users.Category{Via: []users.Via{{Channel: email}}}))
-	require.Len(t, a.notify(users.Notice{Key: "code", Category: "login-code", To: []string{"ann"}, Data: []byte(codeData)}).Jobs, 1)
+	// The stored category decides, also in a transaction.
+	require.NoError(t, a.SetCategory(ctx, "reset", users.Category{Via: []users.Via{{Channel: email}}, Sensitive: true}))
+	require.NoError(t, a.DeleteCategory(ctx, "login-code"))
+	scheduleTx := func(category string) error {
+		return pgx.BeginFunc(ctx, a.pool, func(tx pgx.Tx) error {
+			n := notifyq.Notification{IdempotencyKey: category, Channel: email, Recipient: "ann@example.com", Payload: []byte(payload), Category: category}
+			_, err := a.queue.ScheduleTx(ctx, tx, n)
+			return err
+		})
+	}
+
+	require.Eventually(t, func() bool { return scheduleTx("login-code") == nil }, time.Minute, 50*time.Millisecond)
+	requireInvalid(t, "Sensitive", scheduleTx("reset"))
 }

@@ -2,10 +2,7 @@ package core
 
 import (
 	"context"
-	"slices"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -26,23 +23,15 @@ type Users struct {
 
 	// PlainTemplates returns the set that joins a chosen digest if the application has no templates.
 	PlainTemplates func() Templates
+
+	// SensitiveCategories returns the names of the categories that are stored as sensitive. They may be a second old.
+	SensitiveCategories func(context.Context, store.Querier) ([]string, error)
 }
 
 // SharedUsers holds the [Users] of a client and its copies. It is safe for concurrent use.
 type SharedUsers struct {
 	mu    sync.Mutex
 	users Users
-
-	sensitive atomic.Pointer[[]string] // the categories that this process has declared as sensitive
-}
-
-// DeclareSensitive replaces the list of sensitive categories.
-func (s *SharedUsers) DeclareSensitive(categories []string) { s.sensitive.Store(&categories) }
-
-// IsSensitive reports whether this process has declared a category as sensitive. Like policies, it ignores case.
-func (s *SharedUsers) IsSensitive(category string) bool {
-	declared := s.sensitive.Load()
-	return declared != nil && slices.ContainsFunc(*declared, func(name string) bool { return strings.EqualFold(name, category) })
 }
 
 // Get returns what package users has added, or else the zero value.

@@ -181,6 +181,13 @@ func (s *Store) CategoryRules(ctx context.Context, q Querier, tenant *string, li
 	return declared, policies, err
 }
 
+var sensitiveCategoriesSQL = register(`select c.name from @user_categories c where c.definition ->> 'Sensitive' = 'true' order by c.name`)
+
+// SensitiveCategories returns the names of the categories of package users that are sensitive.
+func (s *Store) SensitiveCategories(ctx context.Context, q Querier) ([]string, error) {
+	return s.readNames(ctx, q, sensitiveCategoriesSQL)
+}
+
 const recentCategoriesTemplate = `
 select distinct n.category from (select x.tenant, x.category from {latest} limit $2) n
  where n.category is not null and ($1::text is null or n.tenant = $1)`

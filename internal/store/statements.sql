@@ -10675,6 +10675,9 @@ select s.event_id, s.deliveries, case when s.deliveries > 0 then pg_current_xact
 -- name: store.sendersSQL
 select s.tenant, s.senders from "notifyq".tenant_senders s where s.tenant = any($1::text[]);
 
+-- name: store.sensitiveCategoriesSQL
+select c.name from "notifyq".user_categories c where c.definition ->> 'Sensitive' = 'true' order by c.name;
+
 -- name: store.sensitivePayloadSQL
 select q.sensitive_payload, (select (n.payload ->> 'bytes')::integer from "notifyq".notifications n where n.id = q.id)
   from "notifyq".notification_queue q where q.id = $1::uuid;

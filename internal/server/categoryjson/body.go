@@ -14,7 +14,7 @@ type Category struct {
 	Description string `json:"description,omitempty" maxLength:"500" doc:"Shown below the title"`
 	Via         []Via  `json:"via" minItems:"1" maxItems:"8" nullable:"false"`
 	Priority    string `json:"priority,omitempty" enum:"LOW,NORMAL,HIGH" doc:"Applies to the notices that name none. Defaults to NORMAL"`
-	Sensitive   bool   `json:"sensitive,omitempty" doc:"Makes every notice sensitive. It cannot be combined with INBOX or a digest"`
+	Sensitive   bool   `json:"sensitive,omitempty" doc:"Makes every notice sensitive, and refuses notifications in the category that are not. It cannot be combined with INBOX or a digest"`
 	Warning     string `json:"warning,omitempty" readOnly:"true"`
 }
 
