@@ -126,11 +126,16 @@ func checkEmailHTML(tr *providerTrial) {
 }
 
 func checkEmailTextBesideHTML(tr *providerTrial) {
+	const rule = `"text" must arrive beside "html", because most templates have both. ` +
+		"If the vendor takes only one body, send the HTML and waive this check"
+
 	a := tr.newHTMLEmail("<p>Hi</p>")
-	err := tr.deliverInTime(a)
-	if err != nil || !strings.Contains(tr.emailRequest(a).Text, a.marker) {
-		tr.faultf(`"text" must arrive beside "html", because most templates have both. `+
-			"If the vendor takes only one body, send the HTML and waive this check. Deliver returned: %v", err)
+	if err := tr.deliverInTime(a); err != nil {
+		tr.faultf("%s. Deliver returned: %v", rule, err)
+		return
+	}
+	if !strings.Contains(tr.emailRequest(a).Text, a.marker) {
+		tr.faultf("%s", rule)
 	}
 }
 
