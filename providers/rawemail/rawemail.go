@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/providers/internal/email"
 	"github.com/notifyq/notifyq/providers/internal/email/render"
@@ -73,6 +74,8 @@ func Check(raw json.RawMessage) error {
 	}
 	return email.CheckMistakes(raw)
 }
+
+func init() { core.RegisterCheck(Check) }
 
 // prepare validates everything that package render trusts, because it writes names and headers without escaping them.
 func prepare(d notifyq.Delivery, mail message.OutgoingEmail) (email.Message, error) {
