@@ -85,12 +85,13 @@ func TestACategorysDefaultsYieldToTheCaller(t *testing.T) {
 		Channel:        email,
 		Recipient:      home,
 		Payload:        []byte(`{"subject": "Hi", "text": "Hi"}`),
+		Sensitive:      true, // the category requires it
 	})
 	require.NoError(t, err)
 
 	require.Len(t, a.run(0), 3)
 	require.Equal(t, 3, a.count("notifications where priority = 2"))
-	require.Equal(t, 2, a.count("notifications where sensitive"), "only notices")
+	require.Equal(t, 3, a.count("notifications where sensitive"))
 
 	normal.Priority = notifyq.PriorityLow
 	_, err = a.Notify(ctx, normal)
