@@ -16,8 +16,12 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-// maxResident is what a process may hold at rest.
-const maxResident = 60 << 20
+// A process at rest holds its own memory and pages of its program file. The kernel's cache decides how many of those pages are
+// resident, so the test limits the file's size instead.
+const (
+	maxOwnMemory   = 21 << 20
+	maxProgramFile = 64 << 20
+)
 
 // Uses the default settings. Startup time is logged but not asserted, because the machine may be busy.
 func TestSystemIdleMemoryUse(t *testing.T) {
@@ -44,7 +48,11 @@ func TestSystemIdleMemoryUse(t *testing.T) {
 		held := memoryOf(t, p, "VmRSS")
 		t.Logf("%s: ready after %d ms, %.1f MB resident, of which %d MB are its program file",
 			name, ready.Milliseconds(), float64(held)/(1<<20), memoryOf(t, p, "RssFile")>>20)
-		require.Less(t, held, maxResident, name)
+		require.Less(t, memoryOf(t, p, "RssAnon"), maxOwnMemory, name)
+
+		program, err := os.Stat(filepath.Join(folder, name))
+		require.NoError(t, err)
+		require.Less(t, program.Size(), int64(maxProgramFile), name)
 	}
 }
 
