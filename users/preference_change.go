@@ -18,6 +18,7 @@ import (
 // SetPreferences stores 1 to 3,200 choices, all or none, and returns all of the user's preferences. Each must name a declared
 // category, in any case, and one of its channels or [AllChannels]. It may also name [AllCategories] and any category's channel.
 // Turning off a whole channel or category wins over opt-ins in the same call. A choice applies to waiting jobs within two seconds.
+// An essential category is always on, so turning it on stores no choice.
 //
 // An opt-out is also an entry of the suppression list, so it stops jobs that name only the user's address. Opting in
 // removes the address's unsubscribe entry for that category. Any other suppression stays, and is returned in

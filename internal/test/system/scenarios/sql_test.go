@@ -136,6 +136,8 @@ type sqlRequest struct {
 
 	withdrawn bool // a step has covered it, so it waits no longer
 	postponed bool // workers leave it alone
+
+	erasedUser user // the latest of its new users to be erased
 	groupEnd
 }
 
@@ -353,10 +355,30 @@ func (r *runner) notePassing(q *sqlRequest, s step) {
 		r.reach("a cancellation overtakes a request from SQL")
 	case slices.ContainsFunc(q.notice.To, erased):
 		q.notice.To = slices.DeleteFunc(slices.Clone(q.notice.To), erased)
+		if slices.ContainsFunc(q.newUsers, erased) {
+			q.erasedUser = userOf(s)
+		}
 		q.newUsers = slices.DeleteFunc(q.newUsers, erased)
 		q.withdrawn = len(q.notice.To) == 0
 		r.reach("an erasure overtakes a request")
 	}
+}
+
+// jobsToSignUpAddress returns the jobs without a user that go to the address of u's waiting sign-up. Her erasure may cover them,
+// even if she was stored with other addresses.
+func (r *runner) jobsToSignUpAddress(u user) (jobs []uuid.UUID) {
+	q := r.waiting
+	if q == nil || q.erasedUser != u {
+		return nil
+	}
+
+	for _, req := range filter(r.requests, func(req *request) bool { return req.text("tenant") == u.tenant && !req.has("user") }) {
+		for _, channel := range []string{"EMAIL", "SMS"} {
+			found, _ := r.atAddress(req, channel, q.options.text("new-users"))
+			jobs = append(jobs, found...)
+		}
+	}
+	return jobs
 }
 
 // retractWaiting returns the keys that a retraction finds in the waiting request, one for each user.

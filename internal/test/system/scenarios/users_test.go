@@ -260,6 +260,9 @@ func (r *runner) prefer(ctx context.Context, s step) error {
 	if after, err := r.count(ctx, blocks); err != nil || after < before {
 		return cmp.Or(err, errors.New("it removed a STOP, a complaint or an operator's block"))
 	}
+	if now.essentialCategory(name) { // it is always on, so that is no choice
+		return nil
+	}
 	return r.set(ctx, s)
 }
 
@@ -346,7 +349,7 @@ func (r *runner) eraseUser(ctx context.Context, s step) error {
 			}
 		}
 	}
-	r.withdraw(jobs, perhaps...)
+	r.withdraw(jobs, append(perhaps, r.jobsToSignUpAddress(u)...)...)
 	for _, fact := range now.all("had") {
 		if fact.text("tenant") == u.tenant && slices.Contains(now.had(u, fact.text("channel")), fact.text("to")) {
 			r.note(ctx, "%v perhaps", fact) // another user's past address may have been erased too
