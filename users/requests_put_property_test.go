@@ -58,6 +58,8 @@ type comparison struct {
 	waiting []*comparedSignUp             // requests that no worker has seen
 	optOuts map[string][]users.Preference // from the invalid sign-ups of unknown users
 	chosen  map[string][]users.Preference // what a sign-up must not undo, oldest first
+
+	signedUpOff map[string]bool // the users with a sign-up that turns the whole category offers off
 }
 
 // A comparedSignUp is a request that welcomes its new users.
@@ -85,6 +87,8 @@ func newComparison(t *testing.T, seed uint64) *comparison {
 		put:     a.tenant("put"),
 		optOuts: map[string][]users.Preference{},
 		chosen:  map[string][]users.Preference{},
+
+		signedUpOff: map[string]bool{},
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -159,6 +163,14 @@ func (e signUpEntry) validOptOuts() []users.Preference {
 	return slices.DeleteFunc(slices.Clone(e.Preferences), func(p users.Preference) bool { return p.Enabled || p.Category == "undeclared" })
 }
 
+// imports returns the preferences that the entry gives a known user, whatever its name and addresses are.
+func (e signUpEntry) imports() []users.Preference {
+	if e.hasInvalidPreference() {
+		return e.validOptOuts()
+	}
+	return e.Preferences
+}
+
 func (e signUpEntry) MarshalJSON() ([]byte, error) {
 	preferences := []map[string]any{}
 	for _, p := range e.Preferences {
@@ -199,6 +211,10 @@ func (c *comparison) signUp() {
 		e := c.drawUser(id)
 		e.late = c.root.count("users where tenant = 'sql' and id = '"+id+"'") > 0
 		s.entries = append(s.entries, e)
+
+		if slices.Contains(e.Preferences, users.Preference{Category: "offers", Channel: users.AllChannels}) {
+			c.signedUpOff[id] = true
+		}
 	}
 
 	list, err := json.Marshal(s.entries)
@@ -223,28 +239,36 @@ func (c *comparison) setNextAttempt(s *comparedSignUp, at string) {
 }
 
 // signUpWithPut says what an entry of newUsers means. It creates an unknown user. It gives a known one only its preferences, and
-// her own choices win over those. Only the opt-outs of an invalid entry count.
+// her own choices win over those. An invalid entry leaves her unknown, and its preferences wait for her.
 func (c *comparison) signUpWithPut(e signUpEntry) {
 	_, err := c.put.Get(c.t.Context(), e.ID)
 	known := !errors.Is(err, notifyq.ErrNotFound)
 
 	switch {
-	case known && e.invalid:
-		c.importBehindChoices(e.ID, e.validOptOuts())
 	case known:
-		c.importBehindChoices(e.ID, e.Preferences)
+		c.importBehindChoices(e.ID, e.imports())
 	case e.invalid:
 		require.ErrorIs(c.t, c.put.Put(c.t.Context(), e.User), notifyq.ErrInvalid)
 		c.optOuts[e.ID] = append(c.optOuts[e.ID], e.validOptOuts()...)
 	default:
 		c.put.put(e.User)
-		c.importEarlierOptOuts(e.ID)
+		c.importInvalidSignUps(e.ID)
 	}
 }
 
-func (c *comparison) importEarlierOptOuts(id string) {
-	c.importBehindChoices(id, c.optOuts[id])
+// importInvalidSignUps follows a call that may have created a user. The opt-ins of a request that was refused are gone.
+func (c *comparison) importInvalidSignUps(id string) {
+	preferences := c.optOuts[id]
 	delete(c.optOuts, id)
+
+	for _, s := range c.waiting {
+		for _, e := range s.entries {
+			if e.ID == id && e.invalid && !e.late {
+				preferences = append(preferences, e.imports()...)
+			}
+		}
+	}
+	c.importBehindChoices(id, preferences)
 }
 
 func (c *comparison) importBehindChoices(id string, preferences []users.Preference) {
@@ -364,8 +388,22 @@ func (c *comparison) compareUser(id string) {
 func (c *comparison) comparePreferences(id string) {
 	same(c, "preferences "+id, func(a *app) ([]users.Preference, error) {
 		list, err := a.Preferences(c.t.Context(), id)
-		return c.unlessLate(id, list), err
+		return c.unlessLate(id, c.withoutOverruledCategoryOff(id, list)), err
 	})
+}
+
+// withoutOverruledCategoryOff hides one intended difference. If a user has her own opt-in in a category, a sign-up turns the other
+// channels off one by one. Put also sets CategoryOff.
+func (c *comparison) withoutOverruledCategoryOff(id string, list []users.Preference) []users.Preference {
+	optedIn := slices.ContainsFunc(c.chosen[id], func(p users.Preference) bool { return p.Category == "offers" && p.Enabled })
+	if !optedIn || !c.signedUpOff[id] {
+		return list
+	}
+
+	for i := range list {
+		list[i].CategoryOff = false
+	}
+	return list
 }
 
 // unlessLate returns nil while a user's list of preferences lacks an opt-out that already stops her messages.
@@ -434,7 +472,7 @@ func (c *comparison) choose(id string) {
 	name := fmt.Sprintf("choose %s: %s %s %t", id, p.Category, p.Channel, p.Enabled)
 	set := func(a *app) ([]users.Preference, error) {
 		list, err := a.SetPreferences(c.t.Context(), id, p)
-		return c.unlessLate(id, list), err
+		return c.unlessLate(id, c.withoutOverruledCategoryOff(id, list)), err
 	}
 	if same(c, name, set) {
 		c.chosen[id] = append(c.chosen[id], p)
@@ -495,7 +533,7 @@ func (c *comparison) putUser(id string) {
 	}
 
 	c.chosen[id] = append(c.chosen[id], e.validOptOuts()...)
-	c.importEarlierOptOuts(id)
+	c.importInvalidSignUps(id)
 }
 
 func (c *comparison) erase(id string) {
@@ -506,6 +544,7 @@ func (c *comparison) erase(id string) {
 
 	delete(c.optOuts, id)
 	delete(c.chosen, id)
+	delete(c.signedUpOff, id)
 	for _, s := range c.waiting {
 		s.entries = slices.DeleteFunc(s.entries, func(e signUpEntry) bool { return e.ID == id })
 	}
