@@ -75,6 +75,10 @@ type subject struct {
 
 func (p *Preference) subject() subject { return subject{category: p.Category, channel: p.Channel} }
 
+func (p *Preference) wholeCategory() Preference {
+	return Preference{Category: p.Category, Channel: AllChannels}
+}
+
 // appliesTo reports whether p decides about s.
 func (p *Preference) appliesTo(s subject) bool {
 	return strings.EqualFold(p.Category, s.category) && covers(p.Channel, s.channel)

@@ -37,10 +37,12 @@ const importPreferencesSQL = `
 insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at, category_off_at, category_off_source)
 select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean,
        case when x.enabled::boolean then 'epoch' else coalesce(x.backdated, x.now) end,
-       'import'::text, x.now, case when x.whole::boolean then x.now end, case when x.whole::boolean then 'import' end
-  from (select x.*, clock_timestamp() as now, nullif(x.before, '')::timestamptz - x.n * interval '1 microsecond' as backdated
-          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[])
-               with ordinality x (ref, category, channel, enabled, whole, before, n) offset 0) x
+       'import'::text, x.now,
+       case when x.whole::boolean then coalesce(x.whole_backdated, x.now) end, case when x.whole::boolean then 'import' end
+  from (select x.*, clock_timestamp() as now, nullif(x.before, '')::timestamptz - x.n * interval '1 microsecond' as backdated,
+               nullif(x.whole_before, '')::timestamptz - x.n * interval '1 microsecond' as whole_backdated
+          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], $10::text[])
+               with ordinality x (ref, category, channel, enabled, whole, before, whole_before, n) offset 0) x
 on conflict (tenant, ref, category, channel) do update
    set enabled = excluded.enabled, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
        reset_at = case when not excluded.enabled then p.reset_at end, ` + keepCategoryOffSQL + `
@@ -66,13 +68,15 @@ func (c *Client) importPreferences(ctx context.Context, q store.Querier, rows []
 		}
 
 		for _, pref := range row.choices {
-			var before string
-			if at := row.kept.firstOptIn(pref); !at.IsZero() {
-				before = at.UTC().Format(time.RFC3339Nano)
-			}
-
-			category := strings.ToLower(pref.Category)
-			choices.add(refs[i], category, string(pref.Channel), strconv.FormatBool(pref.Enabled), strconv.FormatBool(pref.CategoryOff), before)
+			choices.add(
+				refs[i],
+				strings.ToLower(pref.Category),
+				string(pref.Channel),
+				strconv.FormatBool(pref.Enabled),
+				strconv.FormatBool(pref.CategoryOff),
+				formatOptionalTime(row.kept.firstOptIn(pref)),
+				formatOptionalTime(row.kept.firstOptIn(pref.wholeCategory())),
+			)
 		}
 	}
 	if choices == nil {
@@ -82,6 +86,13 @@ func (c *Client) importPreferences(ctx context.Context, q store.Querier, rows []
 	return c.exec(ctx, q, importPreferencesSQL, choices.args(c.tenant, override, signedUpAt.UTC().Format(time.RFC3339Nano))...)
 }
 
+func formatOptionalTime(t time.Time) string {
+	if t.IsZero() {
+		return ""
+	}
+	return t.UTC().Format(time.RFC3339Nano)
+}
+
 // writeImportEvents writes the restore events of imported opt-outs. An opt-in has none, because its replay would override opt-outs.
 func (c *Client) writeImportEvents(ctx context.Context, q store.Querier, rows []*userRow, refs []string) error {
 	for i, row := range rows {
@@ -89,6 +100,13 @@ func (c *Client) writeImportEvents(ctx context.Context, q store.Querier, rows []
 		for _, pref := range row.choices {
 			if pref.Enabled {
 				continue
+			}
+
+			if optIn := row.kept.firstOptIn(pref.wholeCategory()); pref.CategoryOff && !optIn.IsZero() {
+				if err := c.writeBackdatedEvent(ctx, q, row.ID, refs[i], pref, optIn); err != nil {
+					return err
+				}
+				pref.CategoryOff = false // the channel still needs its own event
 			}
 
 			optIn := row.kept.firstOptIn(pref)
@@ -113,6 +131,7 @@ func (c *Client) writeImportEvents(ctx context.Context, q store.Querier, rows []
 }
 
 // writeBackdatedEvent dates an opt-out's event before the user's opt-in, so that a replay does not reverse that.
+// With CategoryOff, the event is about the whole category.
 func (c *Client) writeBackdatedEvent(ctx context.Context, q store.Querier, id, ref string, optOut Preference, optIn time.Time) error {
 	const margin = time.Minute // the opt-in's own event is a little older than its row
 
@@ -120,6 +139,7 @@ func (c *Client) writeBackdatedEvent(ctx context.Context, q store.Querier, id, r
 		event := c.restoreEvent(secret, notifyqtype.TopicPreferenceChanged, id, ref)
 		event.Category = strings.ToLower(optOut.Category)
 		event.Channel = string(optOut.Channel)
+		event.WholeCategory = optOut.CategoryOff
 		event.At = optIn.Add(-margin).UTC()
 		return []journal.Event{event}
 	})
@@ -175,8 +195,11 @@ func (r *userRow) addImports(s *signUp) {
 	for _, pref := range s.imports {
 		decides := func(ch choice) bool { return ch.outranks(s) && strings.EqualFold(ch.category, pref.Category) }
 
-		// A channel that stays on keeps the category from being off as a whole.
-		pref.CategoryOff = pref.CategoryOff && !slices.ContainsFunc(r.kept, decides)
+		// A repeat must not undo what was decided after the whole category was first turned off.
+		_, off := r.kept.categoryOff(pref.Category)
+		if (off || r.kept.categoryOn(pref.Category)) && slices.ContainsFunc(r.kept, decides) {
+			pref.CategoryOff = false
+		}
 
 		overruled := slices.ContainsFunc(r.kept, func(ch choice) bool { return decides(ch) && covers(ch.channel, pref.Channel) })
 		if overruled || r.kept.unchangedBy(pref) {
@@ -215,7 +238,7 @@ func (all choices) firstOptIn(pref Preference) time.Time {
 	var first time.Time
 	for _, ch := range all {
 		inCategory := pref.Category == "" || strings.EqualFold(ch.category, pref.Category)
-		onChannel := covers(pref.Channel, ch.channel) || covers(ch.channel, pref.Channel)
+		onChannel := pref.Channel == AllChannels || covers(pref.Channel, ch.channel) || covers(ch.channel, pref.Channel)
 		if ch.isOwnOptIn() && inCategory && onChannel && (first.IsZero() || ch.at.Before(first)) {
 			first = ch.at
 		}

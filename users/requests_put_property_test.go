@@ -392,11 +392,13 @@ func (c *comparison) comparePreferences(id string) {
 	})
 }
 
-// withoutOverruledCategoryOff hides one intended difference. If a user has her own opt-in in a category, a sign-up turns the other
-// channels off one by one. Put also sets CategoryOff.
+// withoutOverruledCategoryOff hides one intended difference. If a user has opted in to both channels of offers, the model's replay of
+// her choices turns the category on. A sign-up that is applied after she has turned one off again sets CategoryOff.
 func (c *comparison) withoutOverruledCategoryOff(id string, list []users.Preference) []users.Preference {
-	optedIn := slices.ContainsFunc(c.chosen[id], func(p users.Preference) bool { return p.Category == "offers" && p.Enabled })
-	if !optedIn || !c.signedUpOff[id] {
+	optedIn := func(channel notifyq.Channel) bool {
+		return slices.Contains(c.chosen[id], users.Preference{Category: "offers", Channel: channel, Enabled: true})
+	}
+	if !optedIn(email) || !optedIn(sms) || !c.signedUpOff[id] {
 		return list
 	}
 

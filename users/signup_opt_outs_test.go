@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -55,6 +56,68 @@ func TestWaitingOptOutStopsAnInboxItem(t *testing.T) {
 		require.Equal(t, []string{"ann"}, result.Unreached)
 	})
 	require.Zero(t, a.count("user_notices where content is not null"))
+}
+
+func TestSignUpTurnsOffLaterChannelsBesideHerOwnOptIn(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: push})
+	a.put(person("ann", annsMail, annsNumber))
+	a.prefer("ann", email, true)
+	a.signUp(newUsers(entry("ann", annsMail, noNewsAtAll)))
+
+	a.withoutRequests(func() {
+		require.False(t, a.textNumber("news"))
+		a.notify(news("waiting", "ann"))
+		require.Equal(t, []string{annsMail + " [waiting]"}, a.run(0))
+	})
+
+	a.run(0)
+	require.False(t, a.textNumber("news"))
+
+	a.release(users.Via{Channel: email}, users.Via{Channel: push}, users.Via{Channel: sms})
+	a.notify(news("later", "ann"))
+	require.Equal(t, []string{annsMail + " [later]"}, a.run(0))
+	require.Equal(t, []string{"address", "ann"}, a.reached(annsMail, "ann"))
+}
+
+func TestRepeatedSignUpLeavesOnACategoryThatSheHasTurnedOn(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: push, OptIn: true})
+	a.put(person("ann", annsMail, annsNumber))
+	signUp := newUsers(entry("ann", annsMail, noNewsAtAll))
+	a.signUp(signUp)
+	a.run(0)
+
+	chosen, err := a.SetPreferences(t.Context(), "ann", users.Preference{Category: "news", Channel: users.AllChannels, Enabled: true})
+	require.NoError(t, err)
+	a.signUp(signUp)
+	a.run(0)
+
+	list, err := a.Preferences(t.Context(), "ann")
+	require.NoError(t, err)
+	require.Equal(t, chosen, list)
+	require.True(t, a.textNumber("news"))
+}
+
+func TestReplayRestoresACategoryThatIsOffBesideHerOwnOptIn(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: email}, users.Via{Channel: push})
+	a.put(person("ann", annsMail, annsNumber))
+
+	beforeOptIn := a.backUp()
+	a.prefer("ann", email, true)
+	beforeSignUp := a.backUp()
+	a.signUp(`"tenant": "shop"`, newUsers(entry("ann", annsMail, noNewsAtAll)))
+	a.run(0)
+	events := a.received()
+
+	for _, restore := range []func(){beforeOptIn, beforeSignUp} {
+		restore()
+		replayTwice(t, root, events)
+		require.Equal(t, []notifyq.Channel{email}, a.channelsOn())
+		require.False(t, a.textNumber("news"))
+	}
 }
 
 // A waiting opt-out must stop no more than it will once a worker has stored it.

@@ -66,18 +66,19 @@ func (all choices) withWaiting(optOuts []store.SignUpOptOut, name string, catego
 	for _, ch := range all {
 		newest = latestTime(newest, ch.at)
 	}
-	importedAt := newest.Add(time.Microsecond)
+
+	dateOf := func(pref Preference) time.Time {
+		if optIn := all.firstOptIn(pref); !optIn.IsZero() {
+			return optIn.Add(-time.Microsecond)
+		}
+		return newest.Add(time.Microsecond)
+	}
 
 	imported := slices.Clone(all)
 	for _, pref := range row.choices {
-		at := importedAt
-		if optIn := all.firstOptIn(pref); !optIn.IsZero() {
-			at = optIn.Add(-time.Microsecond)
-		}
-
-		imported = append(imported, choice{subject: pref.subject(), at: at})
+		imported = append(imported, choice{subject: pref.subject(), at: dateOf(pref)})
 		if pref.CategoryOff {
-			imported = imported.withCategoryOff(pref.Category, "", importedAt)
+			imported = imported.withCategoryOff(pref.Category, "", dateOf(pref.wholeCategory()))
 		}
 	}
 	return imported

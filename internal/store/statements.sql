@@ -12184,7 +12184,7 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
                from "notifyq".user_contacts c where c.tenant = u.tenant and c.ref = u.ref and c.removed_at is null and not (suppression_id is not null
        and exists (select from "notifyq".suppressions s where s.id = suppression_id and s.created_at > registered_at offset 0))
               order by c.registered_at desc, c.channel),
-       array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text,
+       array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text, (p.category_off_at is null and p.category_off_source is not null)::text,
                               round(extract(epoch from p.changed_at) * 1000000),
                               round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
                               round(extract(epoch from p.category_off_at) * 1000000))
@@ -12230,13 +12230,13 @@ select u.ref, x.* from unnest($1::text[]::uuid[]) u (ref)
  cross join lateral (
     select m.tenant, '', p.category, p.channel, p.enabled, p.changed_at,
            case when p.source_at >= p.changed_at then p.source else '' end, greatest(p.source_at, p.changed_at),
-           ((p.reset_at >= p.changed_at) is true), p.category_off_at, coalesce(p.category_off_source, '')
+           ((p.reset_at >= p.changed_at) is true), (p.category_off_at is null and p.category_off_source is not null), p.category_off_at, coalesce(p.category_off_source, '')
       from "notifyq".user_preferences p where p.tenant = m.tenant and p.ref = u.ref
     union all
     select m.tenant, k.canonical, '', k.channel, false,
            (select k.removed_at from "notifyq".user_contacts o
              where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null limit 1),
-           '', null, false, null, ''
+           '', null, false, false, null, ''
       from "notifyq".user_contacts k where k.tenant = m.tenant and k.ref = u.ref and k.removed_at is not null and not k.device
     offset 0) x;
 
@@ -12434,10 +12434,12 @@ select q.id
 insert into "notifyq".user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at, category_off_at, category_off_source)
 select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean,
        case when x.enabled::boolean then 'epoch' else coalesce(x.backdated, x.now) end,
-       'import'::text, x.now, case when x.whole::boolean then x.now end, case when x.whole::boolean then 'import' end
-  from (select x.*, clock_timestamp() as now, nullif(x.before, '')::timestamptz - x.n * interval '1 microsecond' as backdated
-          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[])
-               with ordinality x (ref, category, channel, enabled, whole, before, n) offset 0) x
+       'import'::text, x.now,
+       case when x.whole::boolean then coalesce(x.whole_backdated, x.now) end, case when x.whole::boolean then 'import' end
+  from (select x.*, clock_timestamp() as now, nullif(x.before, '')::timestamptz - x.n * interval '1 microsecond' as backdated,
+               nullif(x.whole_before, '')::timestamptz - x.n * interval '1 microsecond' as whole_backdated
+          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], $10::text[])
+               with ordinality x (ref, category, channel, enabled, whole, before, whole_before, n) offset 0) x
 on conflict (tenant, ref, category, channel) do update
    set enabled = excluded.enabled, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
        reset_at = case when not excluded.enabled then p.reset_at end, category_off_at = coalesce(excluded.category_off_at, p.category_off_at),
@@ -12593,7 +12595,7 @@ select u.tenant, u.id from "notifyq".users u where u.ref = $1::uuid;
 select "notifyq".lock_notices($1::text[], false)::text;
 
 -- name: users.lockChosenSQL
-select u.id, u.ref, array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text,
+select u.id, u.ref, array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text, (p.category_off_at is null and p.category_off_source is not null)::text,
                               round(extract(epoch from p.changed_at) * 1000000),
                               round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
                               round(extract(epoch from p.category_off_at) * 1000000))
@@ -13154,7 +13156,7 @@ select x.n, u.erasing, u.name, u.locale, u.time_zone, array(select concat_ws(chr
                from "notifyq".user_contacts c where c.tenant = u.tenant and c.ref = u.ref and c.removed_at is null and not (suppression_id is not null
        and exists (select from "notifyq".suppressions s where s.id = suppression_id and s.created_at > registered_at offset 0))
               order by c.registered_at desc, c.channel),
-       case when $3::boolean then array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text,
+       case when $3::boolean then array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text, (p.category_off_at is null and p.category_off_source is not null)::text,
                               round(extract(epoch from p.changed_at) * 1000000),
                               round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
                               round(extract(epoch from p.category_off_at) * 1000000))
@@ -13212,7 +13214,7 @@ select true from "notifyq".user_contacts c where c.canonical = $3 and c.tenant |
 select pg_current_xact_id()::text::bigint;
 
 -- name: users.turnCategoryOnSQL
-update "notifyq".user_preferences p set category_off_at = null, category_off_source = null
+update "notifyq".user_preferences p set category_off_at = null
  where p.tenant = $1 and p.ref = $2::uuid and p.category = $3
    and (p.category_off_at < $4::text::timestamptz) is true
 returning true;
