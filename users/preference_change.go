@@ -401,9 +401,9 @@ returning 1`
 	keepCategoryOffSQL = `category_off_at = coalesce(excluded.category_off_at, p.category_off_at),
        category_off_source = coalesce(excluded.category_off_source, p.category_off_source)`
 
-	// A replay leaves an opt-out that is newer than $4. The source stays; see categoryOnSQL.
+	// A replay leaves an opt-out that is newer than $4.
 	turnCategoryOnSQL = `
-update @user_preferences p set category_off_at = null
+update @user_preferences p set category_off_at = null, category_off_source = null
  where p.tenant = $1 and p.ref = $2::uuid and p.category = $3
    and (p.category_off_at < $4::text::timestamptz) is true
 returning true`

@@ -25,8 +25,6 @@ type choice struct {
 	fixed   bool // it is an entry that turning the channel on does not remove
 	reset   bool // an operator has removed the choice, which also exempts the channel from its category's opt-out
 
-	categoryOn bool // its whole category was off, and has been turned on
-
 	source   string    // empty if an earlier release stored it
 	sourceAt time.Time // differs from at for an import or a reset
 }
@@ -84,11 +82,6 @@ func (all choices) categoryOff(name string) (choice, bool) {
 		}
 	}
 	return choice{}, false
-}
-
-// categoryOn reports whether the user has ever turned the whole category back on.
-func (all choices) categoryOn(name string) bool {
-	return slices.ContainsFunc(all, func(ch choice) bool { return ch.categoryOn && strings.EqualFold(ch.category, name) })
 }
 
 // withCategoryOff adds the opt-out of a whole category. Several rows can record one, and the newest counts.
@@ -154,11 +147,8 @@ func (all choices) unchangedBy(pref Preference) bool {
 
 const isResetSQL = store.IsResetSQL
 
-// categoryOnSQL is true if the row p has recorded the opt-out of its whole category, which was then turned on.
-const categoryOnSQL = `(p.category_off_at is null and p.category_off_source is not null)`
-
 // chosenSQL lists the preferences of the user u, for parseChoices.
-const chosenSQL = `array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ` + isResetSQL + `::text, ` + categoryOnSQL + `::text,
+const chosenSQL = `array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ` + isResetSQL + `::text,
                               round(extract(epoch from p.changed_at) * 1000000),
                               round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
                               round(extract(epoch from p.category_off_at) * 1000000))
@@ -170,7 +160,6 @@ func parseChoices(lines []string) choices {
 		channelField
 		enabledField
 		resetField
-		categoryOnField
 		changedAtField
 		sourceAtField
 		categoryOffAtField
@@ -180,12 +169,11 @@ func parseChoices(lines []string) choices {
 	for _, line := range lines {
 		fields := strings.Split(line, "\t")
 		all = append(all, choice{
-			subject:    subject{category: fields[categoryField], channel: notifyq.Channel(fields[channelField])},
-			enabled:    fields[enabledField] == "true",
-			reset:      fields[resetField] == "true",
-			categoryOn: fields[categoryOnField] == "true",
-			at:         parseUnixMicro(fields[changedAtField]),
-			sourceAt:   parseUnixMicro(fields[sourceAtField]),
+			subject:  subject{category: fields[categoryField], channel: notifyq.Channel(fields[channelField])},
+			enabled:  fields[enabledField] == "true",
+			reset:    fields[resetField] == "true",
+			at:       parseUnixMicro(fields[changedAtField]),
+			sourceAt: parseUnixMicro(fields[sourceAtField]),
 		})
 
 		if len(fields) > categoryOffAtField { // concat_ws omits a null
@@ -225,13 +213,13 @@ select u.ref, x.* from unnest($1::text[]::uuid[]) u (ref)
  cross join lateral (
     select m.tenant, '', p.category, p.channel, p.enabled, p.changed_at,
            case when p.source_at >= p.changed_at then p.source else '' end, greatest(p.source_at, p.changed_at),
-           ` + isResetSQL + `, ` + categoryOnSQL + `, p.category_off_at, coalesce(p.category_off_source, '')
+           ` + isResetSQL + `, p.category_off_at, coalesce(p.category_off_source, '')
       from @user_preferences p where p.tenant = m.tenant and p.ref = u.ref
     union all
     select m.tenant, k.canonical, '', k.channel, false,
            (select k.removed_at from @user_contacts o
              where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null limit 1),
-           '', null, false, false, null, ''
+           '', null, false, null, ''
       from @user_contacts k where k.tenant = m.tenant and k.ref = u.ref and k.removed_at is not null and not k.device
     offset 0) x`
 
@@ -273,7 +261,6 @@ func (c *Client) choicesStmt(found *foundChoices, refs ...uuid.UUID) store.Stmt 
 		&row.source,
 		&sourceAt,
 		&row.reset,
-		&row.categoryOn,
 		&offAt,
 		&offSource,
 	}

@@ -37,12 +37,10 @@ const importPreferencesSQL = `
 insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at, category_off_at, category_off_source)
 select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean,
        case when x.enabled::boolean then 'epoch' else coalesce(x.backdated, x.now) end,
-       'import'::text, x.now,
-       case when x.whole::boolean then coalesce(x.whole_backdated, x.now) end, case when x.whole::boolean then 'import' end
-  from (select x.*, clock_timestamp() as now, nullif(x.before, '')::timestamptz - x.n * interval '1 microsecond' as backdated,
-               nullif(x.whole_before, '')::timestamptz - x.n * interval '1 microsecond' as whole_backdated
-          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], $10::text[])
-               with ordinality x (ref, category, channel, enabled, whole, before, whole_before, n) offset 0) x
+       'import'::text, x.now, case when x.whole::boolean then x.now end, case when x.whole::boolean then 'import' end
+  from (select x.*, clock_timestamp() as now, nullif(x.before, '')::timestamptz - x.n * interval '1 microsecond' as backdated
+          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[])
+               with ordinality x (ref, category, channel, enabled, whole, before, n) offset 0) x
 on conflict (tenant, ref, category, channel) do update
    set enabled = excluded.enabled, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
        reset_at = case when not excluded.enabled then p.reset_at end, ` + keepCategoryOffSQL + `
@@ -68,15 +66,13 @@ func (c *Client) importPreferences(ctx context.Context, q store.Querier, rows []
 		}
 
 		for _, pref := range row.choices {
-			choices.add(
-				refs[i],
-				strings.ToLower(pref.Category),
-				string(pref.Channel),
-				strconv.FormatBool(pref.Enabled),
-				strconv.FormatBool(pref.CategoryOff),
-				formatOptionalTime(row.kept.firstOptIn(pref)),
-				formatOptionalTime(row.kept.firstOptIn(pref.wholeCategory())),
-			)
+			var before string
+			if at := row.kept.firstOptIn(pref); !at.IsZero() {
+				before = at.UTC().Format(time.RFC3339Nano)
+			}
+
+			category := strings.ToLower(pref.Category)
+			choices.add(refs[i], category, string(pref.Channel), strconv.FormatBool(pref.Enabled), strconv.FormatBool(pref.CategoryOff), before)
 		}
 	}
 	if choices == nil {
@@ -86,11 +82,31 @@ func (c *Client) importPreferences(ctx context.Context, q store.Querier, rows []
 	return c.exec(ctx, q, importPreferencesSQL, choices.args(c.tenant, override, signedUpAt.UTC().Format(time.RFC3339Nano))...)
 }
 
-func formatOptionalTime(t time.Time) string {
-	if t.IsZero() {
-		return ""
+// This follows the import, so that it also sees an opt-in for which that has waited.
+const backdateCategoriesSQL = `
+update @user_preferences p set category_off_at = x.opted_in_at - x.n * interval '1 microsecond'
+  from (select x.ref::uuid, x.category, x.channel, x.n,
+               (select min(o.changed_at) filter (where o.enabled and o.changed_at > 'epoch') from @user_preferences o
+                 where o.tenant = $1 and o.ref = x.ref::uuid and o.category = x.category) as opted_in_at
+          from unnest($2::text[], $3::text[], $4::text[]) with ordinality x (ref, category, channel, n) offset 0) x
+ where p.tenant = $1 and p.ref = x.ref and p.category = x.category and p.channel = x.channel
+   and (p.category_off_at > x.opted_in_at) is true`
+
+// backdateCategories dates each imported opt-out of a whole category before the user's own opt-ins, so that those still win.
+func (c *Client) backdateCategories(ctx context.Context, q store.Querier, rows []*userRow, refs []string) error {
+	var optOuts columns
+	for i, row := range rows {
+		for _, pref := range row.choices {
+			if pref.CategoryOff {
+				optOuts.add(refs[i], strings.ToLower(pref.Category), string(pref.Channel))
+			}
+		}
 	}
-	return t.UTC().Format(time.RFC3339Nano)
+
+	if optOuts == nil {
+		return nil
+	}
+	return c.exec(ctx, q, backdateCategoriesSQL, optOuts.args(c.tenant)...)
 }
 
 // writeImportEvents writes the restore events of imported opt-outs. An opt-in has none, because its replay would override opt-outs.
@@ -181,7 +197,11 @@ func (c *Client) importSignUps(ctx context.Context, signUps []*signUp) error {
 		if err != nil {
 			return err
 		}
-		return c.importPreferences(ctx, q, rows, refs, false)
+
+		if err := c.importPreferences(ctx, q, rows, refs, false); err != nil {
+			return err
+		}
+		return c.backdateCategories(ctx, q, rows, refs)
 	})
 }
 
@@ -195,10 +215,8 @@ func (r *userRow) addImports(s *signUp) {
 	for _, pref := range s.imports {
 		decides := func(ch choice) bool { return ch.outranks(s) && strings.EqualFold(ch.category, pref.Category) }
 
-		// A repeat must not undo what was decided after the whole category was first turned off.
-		_, off := r.kept.categoryOff(pref.Category)
-		if (off || r.kept.categoryOn(pref.Category)) && slices.ContainsFunc(r.kept, decides) {
-			pref.CategoryOff = false
+		if pref.CategoryOff && slices.ContainsFunc(r.kept, decides) {
+			pref.CategoryOff = r.kept.mayTurnOffCategory(pref, s)
 		}
 
 		overruled := slices.ContainsFunc(r.kept, func(ch choice) bool { return decides(ch) && covers(ch.channel, pref.Channel) })
@@ -217,6 +235,18 @@ func (r *userRow) addImports(s *signUp) {
 	}
 
 	slices.SortFunc(r.choices, comparePreferences)
+}
+
+// mayTurnOffCategory reports whether pref also stands for its whole category, in which a choice outranks the sign-up. It must turn off
+// a channel. Otherwise a repeat would undo that she has turned the category on, which leaves its opt-in channels off.
+func (all choices) mayTurnOffCategory(pref Preference, s *signUp) bool {
+	_, off := all.categoryOff(pref.Category)
+	removed := slices.ContainsFunc(all, func(ch choice) bool {
+		return ch.reset && ch.outranks(s) && strings.EqualFold(ch.category, pref.Category)
+	})
+
+	pref.CategoryOff = false
+	return !off && !removed && !all.unchangedBy(pref)
 }
 
 // outranks reports whether a sign-up must leave ch as it is. The user's own opt-in outranks all of them, because applications

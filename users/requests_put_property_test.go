@@ -59,7 +59,7 @@ type comparison struct {
 	optOuts map[string][]users.Preference // from the invalid sign-ups of unknown users
 	chosen  map[string][]users.Preference // what a sign-up must not undo, oldest first
 
-	signedUpOff map[string]bool // the users with a sign-up that turns the whole category offers off
+	signedUpOff map[string][]users.Preference // the opt-outs of all sign-ups
 }
 
 // A comparedSignUp is a request that welcomes its new users.
@@ -88,7 +88,7 @@ func newComparison(t *testing.T, seed uint64) *comparison {
 		optOuts: map[string][]users.Preference{},
 		chosen:  map[string][]users.Preference{},
 
-		signedUpOff: map[string]bool{},
+		signedUpOff: map[string][]users.Preference{},
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -114,6 +114,8 @@ func (c *comparison) recentID() string {
 	return c.ids[max(0, len(c.ids)-1-c.IntN(3)*c.IntN(3))]
 }
 
+var allOffers = users.Preference{Category: "offers", Channel: users.AllChannels}
+
 var comparedPreferences = []users.Preference{
 	{Category: "news", Channel: email},
 	{Category: "news", Channel: users.Inbox},
@@ -122,7 +124,7 @@ var comparedPreferences = []users.Preference{
 	{Category: "news", Channel: email, Enabled: true},
 	{Category: "offers", Channel: email, Enabled: true},
 	{Category: "offers", Channel: sms, Enabled: true},
-	{Category: "offers", Channel: users.AllChannels},
+	allOffers,
 	{Category: users.AllCategories, Channel: email},
 }
 
@@ -211,10 +213,7 @@ func (c *comparison) signUp() {
 		e := c.drawUser(id)
 		e.late = c.root.count("users where tenant = 'sql' and id = '"+id+"'") > 0
 		s.entries = append(s.entries, e)
-
-		if slices.Contains(e.Preferences, users.Preference{Category: "offers", Channel: users.AllChannels}) {
-			c.signedUpOff[id] = true
-		}
+		c.signedUpOff[id] = append(c.signedUpOff[id], e.validOptOuts()...)
 	}
 
 	list, err := json.Marshal(s.entries)
@@ -392,13 +391,16 @@ func (c *comparison) comparePreferences(id string) {
 	})
 }
 
-// withoutOverruledCategoryOff hides one intended difference. If a user has opted in to both channels of offers, the model's replay of
-// her choices turns the category on. A sign-up that is applied after she has turned one off again sets CategoryOff.
+// withoutOverruledCategoryOff hides one intended difference. Beside her own opt-in, a sign-up sets CategoryOff only if it turns off
+// a channel. So the flag can differ from Put's once both channels of offers have a choice of their own.
 func (c *comparison) withoutOverruledCategoryOff(id string, list []users.Preference) []users.Preference {
-	optedIn := func(channel notifyq.Channel) bool {
-		return slices.Contains(c.chosen[id], users.Preference{Category: "offers", Channel: channel, Enabled: true})
+	hasChoice := func(channel notifyq.Channel) bool {
+		isAbout := func(p users.Preference) bool { return p.Category == "offers" && p.Channel == channel }
+		return slices.ContainsFunc(slices.Concat(c.chosen[id], c.signedUpOff[id]), isAbout)
 	}
-	if !optedIn(email) || !optedIn(sms) || !c.signedUpOff[id] {
+
+	optedIn := slices.ContainsFunc(c.chosen[id], func(p users.Preference) bool { return p.Category == "offers" && p.Enabled })
+	if !optedIn || !hasChoice(email) || !hasChoice(sms) || !slices.Contains(c.signedUpOff[id], allOffers) {
 		return list
 	}
 

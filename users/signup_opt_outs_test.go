@@ -3,6 +3,7 @@ package users_test
 import (
 	"fmt"
 	"log/slog"
+	"sync"
 	"testing"
 
 	"github.com/jackc/pgx/v5/stdlib"
@@ -97,6 +98,52 @@ func TestRepeatedSignUpLeavesOnACategoryThatSheHasTurnedOn(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, chosen, list)
 	require.True(t, a.textNumber("news"))
+}
+
+func TestOptInWinsARaceWithTheImportOfAWholeCategory(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: push})
+	a.put(person("ann", annsMail, annsNumber))
+	a.signUp(newUsers(entry("ann", annsMail, noNewsAtAll)))
+
+	tx := a.begin()
+	_, err := a.In(tx).SetPreferences(t.Context(), "ann", users.Preference{Category: "news", Channel: email, Enabled: true})
+	require.NoError(t, err)
+
+	var worker sync.WaitGroup
+	worker.Go(func() { a.run(0) })
+	a.awaitLocks(1)
+	require.NoError(t, tx.Commit(t.Context()))
+	worker.Wait()
+
+	require.Equal(t, []notifyq.Channel{email}, a.channelsOn())
+	require.False(t, a.textNumber("news"))
+}
+
+func TestSignUpKeepsHerOptOutNewerThanHerOptIn(t *testing.T) {
+	t.Parallel()
+	a := newAppWithEmailNews(t, emailNews)
+	a.put(users.User{ID: "ann", Addresses: map[notifyq.Channel]string{emailNews: annsMail}})
+	a.prefer("ann", emailNews, true)
+	a.release(users.Via{Channel: email}, users.Via{Channel: push})
+	a.prefer("ann", email, false)
+	a.signUp(newUsers(entry("ann", annsMail, noNewsAtAll)))
+	a.run(0)
+
+	a.release(users.Via{Channel: emailNews})
+	require.Empty(t, a.channelsOn())
+}
+
+func TestRemovalOutranksTheWaitingOptOutOfAWholeCategory(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: push})
+	a.put(person("ann", annsMail))
+	a.prefer("ann", email, false)
+	a.signUp(newUsers(entry("ann", annsMail, noNewsAtAll)))
+	a.removeOptOuts(annsMail)
+	a.run(0)
+
+	require.Equal(t, []notifyq.Channel{email}, a.channelsOn())
 }
 
 func TestReplayRestoresACategoryThatIsOffBesideHerOwnOptIn(t *testing.T) {

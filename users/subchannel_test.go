@@ -74,3 +74,42 @@ func TestOptInOnASubchannelOverridesAllMailOff(t *testing.T) {
 	}
 	require.Equal(t, []string{"ann@example.com news"}, a.run(0))
 }
+
+func TestOptInOnASubchannelOverridesTheOptOutOfItsCategory(t *testing.T) {
+	t.Parallel()
+	turnOff := func(a *app) { a.prefer("ann", users.AllChannels, false) }
+	turnOn := func(a *app) { a.prefer("ann", emailNews, true) }
+	signUp := func(a *app) { a.signUp(newUsers(entry("ann", annsMail, noNewsAtAll))) }
+	apply := func(a *app) { a.run(0) }
+
+	for name, c := range map[string]struct {
+		steps []func(*app)
+		sent  []string
+	}{
+		"her opt-out":      {[]func(*app){turnOff, turnOn}, []string{annsMail + " EMAIL.news"}},
+		"later opt-out":    {[]func(*app){turnOn, turnOff}, nil},
+		"waiting sign-up":  {[]func(*app){turnOn, signUp}, []string{annsMail + " EMAIL.news"}},
+		"imported sign-up": {[]func(*app){turnOn, signUp, apply}, []string{annsMail + " EMAIL.news"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newAppWithEmailNews(t, emailNews)
+			a.release(users.Via{Channel: emailNews}, users.Via{Channel: push})
+			a.put(person("ann", annsMail))
+			for _, step := range c.steps {
+				step(a)
+			}
+
+			for _, channel := range []notifyq.Channel{email, emailNews} {
+				a.schedule(notifyq.Notification{
+					IdempotencyKey: string(channel),
+					Channel:        channel,
+					Recipient:      annsMail,
+					Category:       "news",
+					Payload:        []byte(`{"text":"` + channel + `"}`),
+				})
+			}
+			a.withoutRequests(func() { require.ElementsMatch(t, c.sent, a.run(0)) })
+		})
+	}
+}

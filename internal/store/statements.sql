@@ -7217,9 +7217,10 @@ select * from (
         select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
                    concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
                    'UTF8')), 1, 6), 'hex')::uuid as id,
-               array(select o.category from "notifyq".user_preferences o
+               array(select o.category || ' ' || case when starts_with(k.channel || '.', o.channel || '.') then k.channel else o.channel end
+                       from "notifyq".user_preferences o
                       where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
-                        and starts_with(k.channel || '.', o.channel || '.')) as later
+                        and (starts_with(k.channel || '.', o.channel || '.') or starts_with(o.channel, k.channel || '.'))) as later
         offset 0) x
      where $1::text[] is not null and 
 case when p.whole then p.at is not null and not exists (
@@ -7228,7 +7229,7 @@ case when p.whole then p.at is not null and not exists (
             and ((o.category_off_at, o.channel) > (p.at, p.channel)
                  or not o.enabled and (o.changed_at > p.at or (o.reset_at >= o.changed_at) is not true)
                     and starts_with(k.channel || '.', o.channel || '.')) offset 0)
-     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category <> all(x.later)
+     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category || ' ' || k.channel <> all(x.later)
        and (k.removed_at is null or not k.device and not exists (
                select from "notifyq".user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))
@@ -7250,9 +7251,10 @@ select * from (
         select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
                    concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
                    'UTF8')), 1, 6), 'hex')::uuid as id,
-               array(select o.category from "notifyq".user_preferences o
+               array(select o.category || ' ' || case when starts_with(k.channel || '.', o.channel || '.') then k.channel else o.channel end
+                       from "notifyq".user_preferences o
                       where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
-                        and starts_with(k.channel || '.', o.channel || '.')) as later
+                        and (starts_with(k.channel || '.', o.channel || '.') or starts_with(o.channel, k.channel || '.'))) as later
         offset 0) x
      where $1::text[] is not null and 
 case when p.whole then p.at is not null and not exists (
@@ -7261,7 +7263,7 @@ case when p.whole then p.at is not null and not exists (
             and ((o.category_off_at, o.channel) > (p.at, p.channel)
                  or not o.enabled and (o.changed_at > p.at or (o.reset_at >= o.changed_at) is not true)
                     and starts_with(k.channel || '.', o.channel || '.')) offset 0)
-     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category <> all(x.later)
+     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category || ' ' || k.channel <> all(x.later)
        and (k.removed_at is null or not k.device and not exists (
                select from "notifyq".user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))
@@ -7287,9 +7289,10 @@ select * from (
         select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
                    concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
                    'UTF8')), 1, 6), 'hex')::uuid as id,
-               array(select o.category from "notifyq".user_preferences o
+               array(select o.category || ' ' || case when starts_with(k.channel || '.', o.channel || '.') then k.channel else o.channel end
+                       from "notifyq".user_preferences o
                       where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
-                        and starts_with(k.channel || '.', o.channel || '.')) as later
+                        and (starts_with(k.channel || '.', o.channel || '.') or starts_with(o.channel, k.channel || '.'))) as later
         offset 0) x
      where $1::text[] is not null and 
 case when p.whole then p.at is not null and not exists (
@@ -7298,7 +7301,7 @@ case when p.whole then p.at is not null and not exists (
             and ((o.category_off_at, o.channel) > (p.at, p.channel)
                  or not o.enabled and (o.changed_at > p.at or (o.reset_at >= o.changed_at) is not true)
                     and starts_with(k.channel || '.', o.channel || '.')) offset 0)
-     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category <> all(x.later)
+     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category || ' ' || k.channel <> all(x.later)
        and (k.removed_at is null or not k.device and not exists (
                select from "notifyq".user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))
@@ -7324,9 +7327,10 @@ select * from (
         select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
                    concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
                    'UTF8')), 1, 6), 'hex')::uuid as id,
-               array(select o.category from "notifyq".user_preferences o
+               array(select o.category || ' ' || case when starts_with(k.channel || '.', o.channel || '.') then k.channel else o.channel end
+                       from "notifyq".user_preferences o
                       where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
-                        and starts_with(k.channel || '.', o.channel || '.')) as later
+                        and (starts_with(k.channel || '.', o.channel || '.') or starts_with(o.channel, k.channel || '.'))) as later
         offset 0) x
      where $1::text[] is not null and 
 case when p.whole then p.at is not null and not exists (
@@ -7335,7 +7339,7 @@ case when p.whole then p.at is not null and not exists (
             and ((o.category_off_at, o.channel) > (p.at, p.channel)
                  or not o.enabled and (o.changed_at > p.at or (o.reset_at >= o.changed_at) is not true)
                     and starts_with(k.channel || '.', o.channel || '.')) offset 0)
-     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category <> all(x.later)
+     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category || ' ' || k.channel <> all(x.later)
        and (k.removed_at is null or not k.device and not exists (
                select from "notifyq".user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))
@@ -7357,9 +7361,10 @@ select * from (
         select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
                    concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
                    'UTF8')), 1, 6), 'hex')::uuid as id,
-               array(select o.category from "notifyq".user_preferences o
+               array(select o.category || ' ' || case when starts_with(k.channel || '.', o.channel || '.') then k.channel else o.channel end
+                       from "notifyq".user_preferences o
                       where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
-                        and starts_with(k.channel || '.', o.channel || '.')) as later
+                        and (starts_with(k.channel || '.', o.channel || '.') or starts_with(o.channel, k.channel || '.'))) as later
         offset 0) x
      where $1::text[] is not null and 
 case when p.whole then p.at is not null and not exists (
@@ -7368,7 +7373,7 @@ case when p.whole then p.at is not null and not exists (
             and ((o.category_off_at, o.channel) > (p.at, p.channel)
                  or not o.enabled and (o.changed_at > p.at or (o.reset_at >= o.changed_at) is not true)
                     and starts_with(k.channel || '.', o.channel || '.')) offset 0)
-     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category <> all(x.later)
+     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category || ' ' || k.channel <> all(x.later)
        and (k.removed_at is null or not k.device and not exists (
                select from "notifyq".user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))
@@ -12184,7 +12189,7 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
                from "notifyq".user_contacts c where c.tenant = u.tenant and c.ref = u.ref and c.removed_at is null and not (suppression_id is not null
        and exists (select from "notifyq".suppressions s where s.id = suppression_id and s.created_at > registered_at offset 0))
               order by c.registered_at desc, c.channel),
-       array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text, (p.category_off_at is null and p.category_off_source is not null)::text,
+       array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text,
                               round(extract(epoch from p.changed_at) * 1000000),
                               round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
                               round(extract(epoch from p.category_off_at) * 1000000))
@@ -12221,6 +12226,15 @@ select true from "notifyq".user_notices n where n.tenant = $1 and n.ref = $2::uu
 select true from "notifyq".user_contacts c where c.canonical = $3 and c.tenant || '' = $1 and c.device::int = 1
    and split_part(c.channel, '.', 1) = split_part($2::text, '.', 1) and c.removed_at is null for key share;
 
+-- name: users.backdateCategoriesSQL
+update "notifyq".user_preferences p set category_off_at = x.opted_in_at - x.n * interval '1 microsecond'
+  from (select x.ref::uuid, x.category, x.channel, x.n,
+               (select min(o.changed_at) filter (where o.enabled and o.changed_at > 'epoch') from "notifyq".user_preferences o
+                 where o.tenant = $1 and o.ref = x.ref::uuid and o.category = x.category) as opted_in_at
+          from unnest($2::text[], $3::text[], $4::text[]) with ordinality x (ref, category, channel, n) offset 0) x
+ where p.tenant = $1 and p.ref = x.ref and p.category = x.category and p.channel = x.channel
+   and (p.category_off_at > x.opted_in_at) is true;
+
 -- name: users.categoriesSQL
 select c.name, c.definition::text from "notifyq".user_categories c order by c.name;
 
@@ -12230,13 +12244,13 @@ select u.ref, x.* from unnest($1::text[]::uuid[]) u (ref)
  cross join lateral (
     select m.tenant, '', p.category, p.channel, p.enabled, p.changed_at,
            case when p.source_at >= p.changed_at then p.source else '' end, greatest(p.source_at, p.changed_at),
-           ((p.reset_at >= p.changed_at) is true), (p.category_off_at is null and p.category_off_source is not null), p.category_off_at, coalesce(p.category_off_source, '')
+           ((p.reset_at >= p.changed_at) is true), p.category_off_at, coalesce(p.category_off_source, '')
       from "notifyq".user_preferences p where p.tenant = m.tenant and p.ref = u.ref
     union all
     select m.tenant, k.canonical, '', k.channel, false,
            (select k.removed_at from "notifyq".user_contacts o
              where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null limit 1),
-           '', null, false, false, null, ''
+           '', null, false, null, ''
       from "notifyq".user_contacts k where k.tenant = m.tenant and k.ref = u.ref and k.removed_at is not null and not k.device
     offset 0) x;
 
@@ -12434,12 +12448,10 @@ select q.id
 insert into "notifyq".user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at, category_off_at, category_off_source)
 select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean,
        case when x.enabled::boolean then 'epoch' else coalesce(x.backdated, x.now) end,
-       'import'::text, x.now,
-       case when x.whole::boolean then coalesce(x.whole_backdated, x.now) end, case when x.whole::boolean then 'import' end
-  from (select x.*, clock_timestamp() as now, nullif(x.before, '')::timestamptz - x.n * interval '1 microsecond' as backdated,
-               nullif(x.whole_before, '')::timestamptz - x.n * interval '1 microsecond' as whole_backdated
-          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], $10::text[])
-               with ordinality x (ref, category, channel, enabled, whole, before, whole_before, n) offset 0) x
+       'import'::text, x.now, case when x.whole::boolean then x.now end, case when x.whole::boolean then 'import' end
+  from (select x.*, clock_timestamp() as now, nullif(x.before, '')::timestamptz - x.n * interval '1 microsecond' as backdated
+          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[])
+               with ordinality x (ref, category, channel, enabled, whole, before, n) offset 0) x
 on conflict (tenant, ref, category, channel) do update
    set enabled = excluded.enabled, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
        reset_at = case when not excluded.enabled then p.reset_at end, category_off_at = coalesce(excluded.category_off_at, p.category_off_at),
@@ -12595,7 +12607,7 @@ select u.tenant, u.id from "notifyq".users u where u.ref = $1::uuid;
 select "notifyq".lock_notices($1::text[], false)::text;
 
 -- name: users.lockChosenSQL
-select u.id, u.ref, array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text, (p.category_off_at is null and p.category_off_source is not null)::text,
+select u.id, u.ref, array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text,
                               round(extract(epoch from p.changed_at) * 1000000),
                               round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
                               round(extract(epoch from p.category_off_at) * 1000000))
@@ -13156,7 +13168,7 @@ select x.n, u.erasing, u.name, u.locale, u.time_zone, array(select concat_ws(chr
                from "notifyq".user_contacts c where c.tenant = u.tenant and c.ref = u.ref and c.removed_at is null and not (suppression_id is not null
        and exists (select from "notifyq".suppressions s where s.id = suppression_id and s.created_at > registered_at offset 0))
               order by c.registered_at desc, c.channel),
-       case when $3::boolean then array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text, (p.category_off_at is null and p.category_off_source is not null)::text,
+       case when $3::boolean then array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text,
                               round(extract(epoch from p.changed_at) * 1000000),
                               round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
                               round(extract(epoch from p.category_off_at) * 1000000))
@@ -13214,7 +13226,7 @@ select true from "notifyq".user_contacts c where c.canonical = $3 and c.tenant |
 select pg_current_xact_id()::text::bigint;
 
 -- name: users.turnCategoryOnSQL
-update "notifyq".user_preferences p set category_off_at = null
+update "notifyq".user_preferences p set category_off_at = null, category_off_source = null
  where p.tenant = $1 and p.ref = $2::uuid and p.category = $3
    and (p.category_off_at < $4::text::timestamptz) is true
 returning true;

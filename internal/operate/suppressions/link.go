@@ -197,9 +197,7 @@ func userOptedOut(
 	job.Channel = entry.Channel
 	job.Category = entry.Category
 
-	blocksJob := func(o store.Suppression) bool {
-		return suppression.Blocks(&o, &job, false) && !o.OverriddenOn(job.Channel, optOuts)
-	}
+	blocksJob := func(o store.Suppression) bool { return suppression.Blocks(&o, &job, false) }
 	return slices.ContainsFunc(optOuts, blocksJob), nil
 }
 
