@@ -82,7 +82,7 @@ func (c *Client) importPreferences(ctx context.Context, q store.Querier, rows []
 	return c.exec(ctx, q, importPreferencesSQL, choices.args(c.tenant, override, signedUpAt.UTC().Format(time.RFC3339Nano))...)
 }
 
-// This follows the import, so that it also sees an opt-in for which that has waited.
+// This is a separate statement, so that it sees an opt-in that committed while the import waited for its row.
 const backdateCategoriesSQL = `
 update @user_preferences p set category_off_at = x.opted_in_at - x.n * interval '1 microsecond'
   from (select x.ref::uuid, x.category, x.channel, x.n,

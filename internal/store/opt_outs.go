@@ -59,12 +59,11 @@ select * from (
         select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
                    concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
                    'UTF8')), 1, 6), 'hex')::uuid as id,
-               array(select o.category || ' ' || case when ` + otherCoversContactSQL + ` then k.channel else o.channel end
-                       from @user_preferences o
+               array(select o.category from @user_preferences o
                       where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
-                        and (` + otherCoversContactSQL + ` or starts_with(o.channel, k.channel || '.'))) as later
+                        and ` + otherCoversContactSQL + `) as later
         offset 0) x
-     where $1::text[] is not null and ` + appliesSQL + ` and p.category || ' ' || k.channel <> all(x.later)
+     where $1::text[] is not null and ` + appliesSQL + ` and p.category <> all(x.later)
        and ` + isCoveredContactSQL + `
        and coalesce(p.tenant = $2::text, true) and $3::text in ('', k.channel) and $4::text in ('', p.category)
        and p.at >= $5::timestamptz and (p.at, x.id) < ($6::timestamptz, $7::uuid)
@@ -187,7 +186,7 @@ func scanOptOut(row pgx.CollectableRow) (Suppression, error) {
 		&entry.Category,
 		&entry.chosenChannel,
 		timeScanner{&entry.CreatedAt},
-		&entry.optIns,
+		&entry.Except,
 	)
 	return entry, err
 }
@@ -207,11 +206,14 @@ func (e *Suppression) SameScope(other *Suppression) bool {
 		strings.EqualFold(e.Category, other.Category)
 }
 
-// OverriddenFor reports whether e's owner has since turned on a category for a channel.
-func (e *Suppression) OverriddenFor(category, channel string) bool {
-	return slices.ContainsFunc(e.optIns, func(optIn string) bool {
-		ownCategory, ownChannel, _ := strings.Cut(optIn, " ")
-		return strings.EqualFold(ownCategory, category) && Covers(ownChannel, channel)
+// OverriddenOn reports whether e is derived for a parent of channel, and entries have the same opt-out for channel itself. Only
+// that one knows what the user has turned on there since.
+func (e *Suppression) OverriddenOn(channel string, entries []Suppression) bool {
+	if e.Owner == uuid.Nil || e.Channel == channel {
+		return false
+	}
+	return slices.ContainsFunc(entries, func(own Suppression) bool {
+		return own.Owner == e.Owner && own.Channel == channel && own.Category == e.Category
 	})
 }
 

@@ -94,7 +94,7 @@ func (u *OptingOutUser) Entries(a SignUpAddress, known []string) []Suppression {
 			Reason:   notifyqtype.SuppressionUnsubscribe,
 			Provider: FromPreference,
 			Owner:    u.ref,
-			optIns:   u.optIns(),
+			Except:   u.optIns(a.Channel),
 		})
 	}
 	return entries
@@ -111,15 +111,15 @@ func (u *OptingOutUser) outranked(optOut SignUpOptOut, channel string) bool {
 	return false
 }
 
-// optIns returns what she has turned on herself, for Suppression.optIns.
-func (u *OptingOutUser) optIns() []string {
-	var optIns []string
+// optIns returns the categories that she has turned on for a channel.
+func (u *OptingOutUser) optIns(channel string) []string {
+	var categories []string
 	for _, ch := range u.outranking {
-		if ch.OptIn && ch.Category != "" {
-			optIns = append(optIns, ch.Category+" "+ch.Channel)
+		if ch.OptIn && ch.Category != "" && Covers(ch.Channel, channel) {
+			categories = append(categories, ch.Category)
 		}
 	}
-	return optIns
+	return categories
 }
 
 func (o SignUpOptOut) isWholeCategory() bool { return o.Channel == "*" && o.Category != "*" }

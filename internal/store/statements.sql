@@ -7217,10 +7217,9 @@ select * from (
         select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
                    concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
                    'UTF8')), 1, 6), 'hex')::uuid as id,
-               array(select o.category || ' ' || case when starts_with(k.channel || '.', o.channel || '.') then k.channel else o.channel end
-                       from "notifyq".user_preferences o
+               array(select o.category from "notifyq".user_preferences o
                       where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
-                        and (starts_with(k.channel || '.', o.channel || '.') or starts_with(o.channel, k.channel || '.'))) as later
+                        and starts_with(k.channel || '.', o.channel || '.')) as later
         offset 0) x
      where $1::text[] is not null and 
 case when p.whole then p.at is not null and not exists (
@@ -7229,7 +7228,7 @@ case when p.whole then p.at is not null and not exists (
             and ((o.category_off_at, o.channel) > (p.at, p.channel)
                  or not o.enabled and (o.changed_at > p.at or (o.reset_at >= o.changed_at) is not true)
                     and starts_with(k.channel || '.', o.channel || '.')) offset 0)
-     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category || ' ' || k.channel <> all(x.later)
+     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category <> all(x.later)
        and (k.removed_at is null or not k.device and not exists (
                select from "notifyq".user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))
@@ -7251,10 +7250,9 @@ select * from (
         select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
                    concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
                    'UTF8')), 1, 6), 'hex')::uuid as id,
-               array(select o.category || ' ' || case when starts_with(k.channel || '.', o.channel || '.') then k.channel else o.channel end
-                       from "notifyq".user_preferences o
+               array(select o.category from "notifyq".user_preferences o
                       where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
-                        and (starts_with(k.channel || '.', o.channel || '.') or starts_with(o.channel, k.channel || '.'))) as later
+                        and starts_with(k.channel || '.', o.channel || '.')) as later
         offset 0) x
      where $1::text[] is not null and 
 case when p.whole then p.at is not null and not exists (
@@ -7263,7 +7261,7 @@ case when p.whole then p.at is not null and not exists (
             and ((o.category_off_at, o.channel) > (p.at, p.channel)
                  or not o.enabled and (o.changed_at > p.at or (o.reset_at >= o.changed_at) is not true)
                     and starts_with(k.channel || '.', o.channel || '.')) offset 0)
-     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category || ' ' || k.channel <> all(x.later)
+     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category <> all(x.later)
        and (k.removed_at is null or not k.device and not exists (
                select from "notifyq".user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))
@@ -7289,10 +7287,9 @@ select * from (
         select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
                    concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
                    'UTF8')), 1, 6), 'hex')::uuid as id,
-               array(select o.category || ' ' || case when starts_with(k.channel || '.', o.channel || '.') then k.channel else o.channel end
-                       from "notifyq".user_preferences o
+               array(select o.category from "notifyq".user_preferences o
                       where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
-                        and (starts_with(k.channel || '.', o.channel || '.') or starts_with(o.channel, k.channel || '.'))) as later
+                        and starts_with(k.channel || '.', o.channel || '.')) as later
         offset 0) x
      where $1::text[] is not null and 
 case when p.whole then p.at is not null and not exists (
@@ -7301,7 +7298,7 @@ case when p.whole then p.at is not null and not exists (
             and ((o.category_off_at, o.channel) > (p.at, p.channel)
                  or not o.enabled and (o.changed_at > p.at or (o.reset_at >= o.changed_at) is not true)
                     and starts_with(k.channel || '.', o.channel || '.')) offset 0)
-     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category || ' ' || k.channel <> all(x.later)
+     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category <> all(x.later)
        and (k.removed_at is null or not k.device and not exists (
                select from "notifyq".user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))
@@ -7327,10 +7324,9 @@ select * from (
         select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
                    concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
                    'UTF8')), 1, 6), 'hex')::uuid as id,
-               array(select o.category || ' ' || case when starts_with(k.channel || '.', o.channel || '.') then k.channel else o.channel end
-                       from "notifyq".user_preferences o
+               array(select o.category from "notifyq".user_preferences o
                       where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
-                        and (starts_with(k.channel || '.', o.channel || '.') or starts_with(o.channel, k.channel || '.'))) as later
+                        and starts_with(k.channel || '.', o.channel || '.')) as later
         offset 0) x
      where $1::text[] is not null and 
 case when p.whole then p.at is not null and not exists (
@@ -7339,7 +7335,7 @@ case when p.whole then p.at is not null and not exists (
             and ((o.category_off_at, o.channel) > (p.at, p.channel)
                  or not o.enabled and (o.changed_at > p.at or (o.reset_at >= o.changed_at) is not true)
                     and starts_with(k.channel || '.', o.channel || '.')) offset 0)
-     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category || ' ' || k.channel <> all(x.later)
+     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category <> all(x.later)
        and (k.removed_at is null or not k.device and not exists (
                select from "notifyq".user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))
@@ -7361,10 +7357,9 @@ select * from (
         select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
                    concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
                    'UTF8')), 1, 6), 'hex')::uuid as id,
-               array(select o.category || ' ' || case when starts_with(k.channel || '.', o.channel || '.') then k.channel else o.channel end
-                       from "notifyq".user_preferences o
+               array(select o.category from "notifyq".user_preferences o
                       where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
-                        and (starts_with(k.channel || '.', o.channel || '.') or starts_with(o.channel, k.channel || '.'))) as later
+                        and starts_with(k.channel || '.', o.channel || '.')) as later
         offset 0) x
      where $1::text[] is not null and 
 case when p.whole then p.at is not null and not exists (
@@ -7373,7 +7368,7 @@ case when p.whole then p.at is not null and not exists (
             and ((o.category_off_at, o.channel) > (p.at, p.channel)
                  or not o.enabled and (o.changed_at > p.at or (o.reset_at >= o.changed_at) is not true)
                     and starts_with(k.channel || '.', o.channel || '.')) offset 0)
-     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category || ' ' || k.channel <> all(x.later)
+     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category <> all(x.later)
        and (k.removed_at is null or not k.device and not exists (
                select from "notifyq".user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))

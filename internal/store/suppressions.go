@@ -46,7 +46,7 @@ type Suppression struct {
 
 	// These are set if the entry is derived from a user's preference.
 	Owner         uuid.UUID // the user's ref
-	optIns        []string  // what the user has turned on since, as "category channel"
+	Except        []string  // the categories that the user has turned on since
 	chosenChannel string
 	isDevice      bool
 

@@ -197,7 +197,9 @@ func userOptedOut(
 	job.Channel = entry.Channel
 	job.Category = entry.Category
 
-	blocksJob := func(o store.Suppression) bool { return suppression.Blocks(&o, &job, false) }
+	blocksJob := func(o store.Suppression) bool {
+		return suppression.Blocks(&o, &job, false) && !o.OverriddenOn(job.Channel, optOuts)
+	}
 	return slices.ContainsFunc(optOuts, blocksJob), nil
 }
 

@@ -408,7 +408,7 @@ func (l *batchLookup) blockage(j *presend.Job, user string, addresses ...string)
 	exemption := l.exemptions[j]
 	for _, address := range addresses {
 		for _, e := range l.entries[address] {
-			if !exemption.blocks(&e, j.Claimed) || e.SparesJob(user) {
+			if !exemption.blocks(&e, j.Claimed) || e.SparesJob(user) || e.OverriddenOn(j.Channel, l.entries[address]) {
 				continue
 			}
 

@@ -1,6 +1,7 @@
 package suppression
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/notifyq/notifyq/internal/policy/category"
@@ -68,9 +69,10 @@ func (x Exemption) blocks(e *store.Suppression, j *store.Claimed) bool {
 
 // covers ignores the case of categories, so that a misspelled one cannot bypass an opt-out.
 func covers(e *store.Suppression, j *store.Claimed) bool {
-	coversCategory := e.Category == "" || strings.EqualFold(e.Category, j.Category)
+	isOwn := func(name string) bool { return strings.EqualFold(name, j.Category) }
+	coversCategory := e.Category == "" || isOwn(e.Category)
 	coversTenant := e.Tenant == j.Tenant || e.AllTenants
-	return e.CoversChannel(j.Channel) && coversTenant && coversCategory && !e.OverriddenFor(j.Category, j.Channel)
+	return e.CoversChannel(j.Channel) && coversTenant && coversCategory && !slices.ContainsFunc(e.Except, isOwn)
 }
 
 // stopsFallback reports whether e, which blocks a primary, also applies to its fallback. A STOP closes only one channel to a
