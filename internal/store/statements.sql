@@ -12223,11 +12223,11 @@ select true from "notifyq".user_contacts c where c.canonical = $3 and c.tenant |
 
 -- name: users.backdateCategoriesSQL
 update "notifyq".user_preferences p set category_off_at = x.opted_in_at - x.n * interval '1 microsecond'
-  from (select x.ref::uuid, x.category, x.channel, x.n,
+  from (select $1::text as tenant, x.ref::uuid, x.category, x.channel, x.n,
                (select min(o.changed_at) filter (where o.enabled and o.changed_at > 'epoch') from "notifyq".user_preferences o
                  where o.tenant = $1 and o.ref = x.ref::uuid and o.category = x.category) as opted_in_at
           from unnest($2::text[], $3::text[], $4::text[]) with ordinality x (ref, category, channel, n) offset 0) x
- where p.tenant = $1 and p.ref = x.ref and p.category = x.category and p.channel = x.channel
+ where p.tenant = any(array[x.tenant]) and p.ref = x.ref and p.category = x.category and p.channel = x.channel
    and (p.category_off_at > x.opted_in_at) is true;
 
 -- name: users.categoriesSQL
