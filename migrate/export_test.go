@@ -20,6 +20,9 @@ func QuickUp(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, err
 	return up(ctx, pool, valid)
 }
 
+// LastInferred is the last version that has no comment.
+const LastInferred = lastInferred
+
 // UpWithScript is schema.Install with options and a result.
 var UpWithScript = upWithScript
 

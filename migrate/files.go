@@ -33,6 +33,9 @@ func loadTemplates(migrator *migrate.Migrator, schemaName string) error {
 	}
 
 	migrator.Migrations[usersVersion-1].UpSQL += revokeCopiedStep(schemaName)
+	for _, migration := range migrator.Migrations[lastInferred:] {
+		migration.UpSQL += versionCommentStep(schemaName, migration.Sequence)
+	}
 	return nil
 }
 

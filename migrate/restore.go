@@ -13,7 +13,28 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// A schema-only dump has every object but not the row that holds the version. The version follows from the objects.
+// A schema-only dump has every object but not the row that holds the version. Each migration after lastInferred therefore also
+// writes its version to a comment. Without that comment, the version follows from the objects' names.
+//
+// The comment is on a function. One on the schema would need the schema's owner, and one on a table would wait for VACUUM.
+
+// lastInferred is the last version that has no comment.
+const lastInferred = 87
+
+const versionCommentPrefix = "notifyq schema version "
+
+// versionCommentStep is the last step of each migration after lastInferred.
+func versionCommentStep(schemaName string, version int32) string {
+	return fmt.Sprintf("\n\n---- step: record the version ----\ncomment on function %s.check_invariants() is '%s%d';",
+		schema.Quote(schemaName), versionCommentPrefix, version)
+}
+
+// commentedVersionSQL is an expression for the version in the comment. It is 0 if there is none. schemaName must be valid.
+func commentedVersionSQL(schemaName string) string {
+	return fmt.Sprintf(`coalesce((select substring(pg_catalog.obj_description(p.oid, 'pg_proc') from '^%s([0-9]{1,9})$')::integer
+          from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace
+         where n.nspname = '%s' and p.proname = 'check_invariants' and p.pronargs = 0), 0)`, versionCommentPrefix, schemaName)
+}
 
 // objectsSQL lists the objects of a schema, named as by createdObjects. schemaName must be valid.
 func objectsSQL(schemaName string) string {
@@ -34,7 +55,8 @@ var definitionPattern = regexp.MustCompile(`(?m)alter table "\w+"\.(\w+)` +
 	`|^create (?:or replace |unique )?(?:table|view|index) (?:concurrently )?(?:if not exists )?(?:"\w+"\.)?(\w+)` +
 	`|^comment on function .* is '([\w ]+)'`)
 
-// droppedObjects are dropped by later migrations, or are not created on Citus. Their absence says nothing about the version.
+// droppedObjects are dropped by migrations up to lastInferred, or are not created on Citus. Their absence says nothing about
+// the version.
 var droppedObjects = []string{
 	"outbox_events_due",
 	"constraint job_needs_newer_worker",
@@ -80,13 +102,23 @@ func createdObjects(migration *migrate.Migration) []string {
 // final only if the caller holds the lock.
 func inferVersion(ctx context.Context, conn *pgx.Conn, opts runOptions) (int, error) {
 	var installed bool
-	if err := conn.QueryRow(ctx, "select "+installedSQL(opts.Schema)).Scan(&installed); err != nil {
+	var commented int
+	sql := "select " + installedSQL(opts.Schema) + ", " + commentedVersionSQL(opts.Schema)
+	if err := conn.QueryRow(ctx, sql).Scan(&installed, &commented); err != nil {
 		return 0, err
 	}
 	if !installed {
 		return 0, nil
 	}
+	if commented > 0 {
+		return commented, nil
+	}
 
+	return versionOfObjects(ctx, conn, opts)
+}
+
+// versionOfObjects returns at most lastInferred.
+func versionOfObjects(ctx context.Context, conn *pgx.Conn, opts runOptions) (int, error) {
 	rows, _ := conn.Query(ctx, objectsSQL(opts.Schema)) // CollectRows returns the error
 	objects, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
@@ -101,7 +133,7 @@ func inferVersion(ctx context.Context, conn *pgx.Conn, opts runOptions) (int, er
 	// The version is that of the last migration before the first incomplete one.
 	exists := func(name string) bool { return slices.Contains(objects, name) }
 	version := 0
-	for _, migration := range all {
+	for _, migration := range all[:lastInferred] {
 		missing := slices.DeleteFunc(createdObjects(migration), exists)
 		if len(missing) > 0 && version == 0 {
 			return 0, &schema.Error{Problem: schema.DumpIncomplete, Schema: opts.Schema, Object: missing[0]}

@@ -161,22 +161,44 @@ func requireNewSQL(schemaName string) string {
     end if;`, installedSQL(schemaName), schemaName)
 }
 
-// requireVersionSQL fails unless the schema is at the version of the last applied migration. If a schema-only dump has
-// lost the version, it requires the objects of the applied migrations instead.
+// requireVersionSQL fails unless the schema is at the version of the last applied migration. If a schema-only dump has lost the
+// version, it relies on the comment. An interrupted online script may have advanced that as far as this release's version.
 func requireVersionSQL(schemaName string, applied []*migrate.Migration) string {
+	return fmt.Sprintf(`if not %[4]s then
+        raise exception 'notifyq is not installed in schema %[5]s; use migrate sql without -from';
+    end if;
+    installed := (select coalesce(max(version), 0) from %[1]s);
+    if installed = 0 then
+        installed := %[6]s;
+        if installed between %[2]d and %[7]d then
+            installed := %[2]d;
+        end if;
+    end if;
+    if installed not in (0, %[2]d) then
+        raise exception 'this script upgrades notifyq from version %[2]d, but the schema has version %%; use migrate sql -from %%', installed, installed;
+    end if;
+    if installed = 0 and not %[3]s then
+        raise exception 'notifyq''s schema has no version, as after a schema-only dump, and lacks objects of version %[2]d; run migrate up';
+    end if;`,
+		versionTable(schemaName),
+		len(applied),
+		hasObjectsSQL(schemaName, applied),
+		installedSQL(schemaName),
+		schemaName,
+		commentedVersionSQL(schemaName),
+		schema.Version,
+	)
+}
+
+// hasObjectsSQL is the condition that a schema without a version comment has the applied migrations.
+func hasObjectsSQL(schemaName string, applied []*migrate.Migration) string {
+	if len(applied) > lastInferred {
+		return "false" // the last of them would have written the comment
+	}
+
 	var objects []string
 	for _, migration := range applied {
 		objects = append(objects, createdObjects(migration)...)
 	}
-
-	return fmt.Sprintf(`if not %[5]s then
-        raise exception 'notifyq is not installed in schema %[6]s; use migrate sql without -from';
-    end if;
-    installed := (select coalesce(max(version), 0) from %[1]s);
-    if installed not in (0, %[2]d) then
-        raise exception 'this script upgrades notifyq from version %[2]d, but the schema has version %%; use migrate sql -from %%', installed, installed;
-    end if;
-    if installed = 0 and not array(%[3]s) @> '{"%[4]s"}' then
-        raise exception 'notifyq''s schema has no version, as after a schema-only dump, and lacks objects of version %[2]d; run migrate up';
-    end if;`, versionTable(schemaName), len(applied), objectsSQL(schemaName), strings.Join(objects, `","`), installedSQL(schemaName), schemaName)
+	return fmt.Sprintf(`array(%s) @> '{"%s"}'`, objectsSQL(schemaName), strings.Join(objects, `","`))
 }

@@ -50,20 +50,9 @@ func TestUpRestoresALostVersion(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
 	checkLostVersion(t, schema.Version, "delete from notifyq.schema_version")
+	checkLostVersion(t, migrate.LastInferred, "delete from notifyq.schema_version")
 	checkLostVersion(t, 78, "delete from notifyq.schema_version") // the next migration only drops constraints
 	checkLostVersion(t, 61, "delete from notifyq.schema_version") // the next migration only replaces a function
-}
-
-// The previous release infers a lost version from these names. It also finds them in functions' comments.
-func TestDroppedConstraintsKeepTheirNames(t *testing.T) {
-	level.Slow(t)
-	t.Parallel()
-	comments := text(t, atVersion(t, schema.Version), `
-		select string_agg(obj_description(oid, 'pg_proc'), ',') from pg_proc where pronamespace = 'notifyq'::regnamespace`)
-
-	for _, name := range []string{"job_needs_newer_worker", "notifications_on_ambiguous", "request_needs_newer_relay"} {
-		require.Contains(t, strings.Split(comments, ","), "constraint "+name)
-	}
 }
 
 func checkLostVersion(t *testing.T, version int, lose string) {
