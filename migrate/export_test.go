@@ -23,6 +23,24 @@ func QuickUp(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, err
 // LastInferred is the last version that has no comment.
 const LastInferred = lastInferred
 
+// DefinedFunctions returns the signatures of the functions that the migrations after a version define, once for each definition.
+func DefinedFunctions(ctx context.Context, after int) ([]string, error) {
+	all, err := loadMigrations(ctx, "notifyq")
+	if err != nil {
+		return nil, err
+	}
+
+	var signatures []string
+	for _, migration := range all[after:] {
+		for _, o := range parseObjects(migration.UpSQL) {
+			if o.kind == "function" {
+				signatures = append(signatures, o.signature())
+			}
+		}
+	}
+	return signatures, nil
+}
+
 // UpWithScript is schema.Install with options and a result.
 var UpWithScript = upWithScript
 

@@ -92,8 +92,9 @@ func TestFunctionFilesMatchTheSchema(t *testing.T) {
 	// Not t.Log, whose indentation would change the function bodies.
 	fmt.Printf("\n%s\n\n", strings.Join(steps, "\n\n"))
 	t.Errorf(`The functions directory differs from the migrated schema; the steps printed above are the difference.
-If you changed a file there, paste them into a new migration in the sql directory. A new function also needs grants, and
-a released signature must not be dropped. If you changed a function in a migration, copy it to that directory.`)
+If you changed a file there, paste them into the sql directory. If an unreleased migration defines the function, replace that
+step. A new function also needs grants, and a released signature must not be dropped.
+If you changed a function in a migration, copy it to that directory.`)
 }
 
 func TestEveryDifferenceInAFunctionIsFound(t *testing.T) {

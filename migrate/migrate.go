@@ -7,7 +7,8 @@
 //
 // Migrations run in transactions or in idempotent steps, so the next call resumes an interrupted upgrade. Statements
 // that block workers wait only briefly for their locks and are retried. A schema from a newer release is left
-// unchanged, so older binaries keep working during a rolling upgrade or after a rollback.
+// unchanged, so older binaries keep working during a rolling upgrade or after a rollback. There are no down migrations:
+// only a restore undoes one.
 //
 // To use another migration tool, apply the output of [SQL] or [UpgradeSQL] and of [Grants], and call [Validate] at
 // startup.

@@ -3,7 +3,6 @@ package migrate_test
 import (
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -11,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
-	tern "github.com/jackc/tern/v2/migrate"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/store"
@@ -204,13 +202,10 @@ func TestRuleFunctionsRefuseExactlyWhatPlainChecksRefused(t *testing.T) {
 
 	exec(t, pool, "alter schema notifyq rename to renamed")
 	compare("renamed", "")
-	exec(t, pool, "alter schema renamed rename to notifyq")
 
-	m, err := tern.NewMigrator(t.Context(), session(t, pool), "notifyq.schema_version")
-	require.NoError(t, err)
-	m.Data["Schema"] = "notifyq"
-	require.NoError(t, m.LoadMigrations(os.DirFS("sql")))
-	require.NoError(t, m.MigrateTo(t.Context(), lastWithPlainChecks))
+	pool = atVersion(t, lastWithDown)
+	exec(t, pool, "%s", verdictsSQL)
+	migrateDown(t, pool, lastWithPlainChecks)
 	compare("notifyq", "")
 }
 

@@ -76,7 +76,7 @@ func TestCommandLines(t *testing.T) {
 		"migrate -help": {0, "migrate up"}, "migrate up -h": {0, "migrate up"},
 		"-version": {0, "notifyq-worker "}, "--version": {0, "notifyq-worker "},
 		"-dev": {2, "flag provided but not defined"}, "start": {2, "unknown command"}, "migrate": {2, "unknown command"},
-		"migrate down": {2, "expected up, status or sql"}, "migrate up now": {2, "unknown command"},
+		"migrate redo": {2, "expected up, status or sql"}, "migrate down": {2, "no down migrations"}, "migrate up now": {2, "unknown command"},
 		"migrate up": {2, "DATABASE_URL: is required"}, "": {2, "DATABASE_URL: is required"},
 		"healthcheck /": {2, "/readyz"}, "healthcheck": {1, "no response"},
 	} {

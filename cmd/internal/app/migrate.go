@@ -25,6 +25,9 @@ import (
 
 // migrate runs migrate up or migrate status, and returns the exit code.
 func (p Process) migrate(ctx context.Context, action string) int {
+	if action == "down" {
+		return p.usageError("notifyq has no down migrations; to roll back, deploy the previous release and keep the schema")
+	}
 	if action != "up" && action != "status" {
 		return p.usageError("unknown command: migrate " + action + "; expected up, status or sql")
 	}
