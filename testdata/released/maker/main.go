@@ -74,11 +74,18 @@ func main() {
 	m.live()
 	m.leaveOrderedEvents()
 
-	var rows bytes.Buffer
-	check(dump(ctx, m.pool, &rows))
-	m.pool.Close()
-	check(os.WriteFile(filepath.Join(os.Args[2], "data.sql"), rows.Bytes(), 0o644))
+	m.writeRows(filepath.Join(os.Args[2], "data.sql"))
 	check(os.WriteFile(filepath.Join(os.Args[2], "application.json"), m.kept.json(), 0o644))
+
+	m.fillCopy()
+	m.writeRows(filepath.Join(os.Args[2], "copy.sql"))
+	m.pool.Close()
+}
+
+func (m *maker) writeRows(file string) {
+	var rows bytes.Buffer
+	check(dump(context.Background(), m.pool, &rows))
+	check(os.WriteFile(file, rows.Bytes(), 0o644))
 }
 
 // open begins an era. It sets the database clock by shadowing PostgreSQL's time functions through the search path.

@@ -28,6 +28,10 @@ func newMocks() *mocks {
 		mux.HandleFunc(path+"/", respond)
 	}
 	mux.HandleFunc("/hanging", hang)
+	mux.HandleFunc("/refusing", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Retry-After", "600")
+		http.Error(w, "down for maintenance", http.StatusServiceUnavailable)
+	})
 	m.url = httptest.NewServer(mux).URL
 	return m
 }

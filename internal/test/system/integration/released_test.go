@@ -23,7 +23,7 @@ const releasedDir = "../../../../testdata/released/"
 
 // migrateAndDeliver checks that a release's data survives migration unchanged and is delivered, when it has the given age.
 func migrateAndDeliver(t *testing.T, name string, version int, age time.Duration) {
-	r := openReleased(t, name, version, age)
+	r := openReleased(t, name+"/data.sql", version, age)
 	r.requireEveryTable()
 	r.requireRows(releasedRows)
 	if version >= 11 {
@@ -169,7 +169,7 @@ type released struct {
 
 // openReleased loads a release's fixture into that release's schema. It sets the database clock relative to the fixture, so
 // that no result depends on today's date.
-func openReleased(t *testing.T, name string, version int, age time.Duration) *released {
+func openReleased(t *testing.T, file string, version int, age time.Duration) *released {
 	t.Helper()
 	r := &released{bundle: newBundle(t), columns: map[string]string{}, age: age}
 	newest, err := migrate.SQL(r.Schema)
@@ -177,7 +177,7 @@ func openReleased(t *testing.T, name string, version int, age time.Duration) *re
 	end := fmt.Sprintf("update %s.%s set version = %d;", schema.Quote(r.Schema), schema.VersionTable, version)
 	first, _, found := strings.Cut(newest, end)
 	require.True(t, found)
-	data, err := os.ReadFile(releasedDir + name + "/data.sql")
+	data, err := os.ReadFile(releasedDir + file)
 	require.NoError(t, err)
 
 	r.exec(`drop schema ` + r.Schema + ` cascade`)
@@ -191,6 +191,10 @@ func openReleased(t *testing.T, name string, version int, age time.Duration) *re
 	r.bundle = bundleOn(t, r.DB)
 	_, err = r.Pool.Exec(t.Context(), first+end+string(data))
 	require.NoError(t, err)
+	if version >= firstWithCopy { // an upgrade in place keeps the OIDs
+		r.exec(`update @database_origins set table_oid = '@notifications'::regclass::oid::bigint,
+			database_oid = (select oid::bigint from pg_database where datname = current_database())`)
+	}
 	r.shiftClock(age - one[time.Duration](r.bundle, `select extract(epoch from now() - max(created_at)) * interval '1 s' from @notifications`))
 	tables := column[string](r, `select tablename from pg_tables where schemaname = $1 and tablename <> $2`, r.Schema, schema.VersionTable)
 	for _, table := range tables {

@@ -26,7 +26,7 @@ import (
 var schema45Rows = map[string]string{
 	"a waitlist":               `@category_usage where limit_key = '00000000-0000-0000-0000-000000000000'`,
 	"a waitlist's member":      `@notification_queue q join @category_usage u on u.keep_until = q.next_attempt_at and u.channel like '% %'`,
-	"a user's job in flight":   `@notification_queue where guarded_claim is not null`,
+	"a user's job in flight":   `@notification_queue q join @notifications n using (id) where q.status = 1 and n.user_id is not null`,
 	"a past address":           `@user_contacts where removed_at is not null and not device`,
 	"a removed device":         `@user_contacts where removed_at is not null and device`,
 	"a notice without an item": `@user_notices where content is null`,
