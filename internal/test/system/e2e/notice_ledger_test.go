@@ -24,12 +24,11 @@ import (
 
 // signUpsScript rolls back a third of its sign-ups, and writes a fifth of its requests twice. It prints each mail that must arrive.
 //
-// Unless it is told to only welcome, some sign-ups come with a login code. Others are followed by a newsletter, in one of four
-// ways. Half of those have opted out of it.
+// Some sign-ups come with a login code. Others are followed by a newsletter, in one of four ways. Half of those have opted out of it.
 const signUpsScript = `
 import pg from 'pg';
 
-const [schema, api, key, prefix, count, mode] = process.argv.slice(2);
+const [schema, api, key, prefix, count] = process.argv.slice(2);
 let next = 0;
 
 async function call(db, name, request) {
@@ -55,8 +54,8 @@ const newsletterWays = [
 async function signUp(db, n) {
   const id = prefix + n;
   const user = {id, addresses: {EMAIL: id + '@example.test'}};
-  const hasCode = mode === 'all' && n % 4 === 1;
-  const hasNewsletter = mode === 'all' && n % 4 === 0;
+  const hasCode = n % 4 === 1;
+  const hasNewsletter = n % 4 === 0;
   const optsOut = hasNewsletter && n % 32 < 16;
   const preferences = optsOut ? [{category: 'newsletter', channel: 'EMAIL', enabled: false}] : [];
 
@@ -100,12 +99,12 @@ func TestSystemNoticeLedger(t *testing.T) {
 	size := level.Size(120, 1500)
 
 	for round := range level.Size(2, 8) {
-		require.NoError(t, l.signUp(fmt.Sprintf("backlog%d-", round), size, withOtherMail))
+		require.NoError(t, l.signUp(fmt.Sprintf("backlog%d-", round), size))
 		backlog := l.column("select id::text from " + l.table("notice_requests"))
 		require.GreaterOrEqual(t, len(backlog), size/2)
 
 		var writer errgroup.Group
-		writer.Go(func() error { return l.signUp(fmt.Sprintf("live%d-", round), size/3, withOtherMail) })
+		writer.Go(func() error { return l.signUp(fmt.Sprintf("live%d-", round), size/3) })
 
 		victims := []*process{l.launch("notifyq-worker"), l.launch("notifyq-worker")}
 		for i, victim := range victims {
@@ -118,12 +117,7 @@ func TestSystemNoticeLedger(t *testing.T) {
 		require.NoError(t, writer.Wait())
 	}
 
-	// The release's worker would cancel a code, or drop an opt-out, of a user who is not stored yet.
-	last := l.launch("notifyq-worker")
-	l.awaitNoRows("notice_requests", "outcome is null")
-	last.kill()
-
-	require.NoError(t, l.signUp("released-", size/3, onlyWelcome))
+	require.NoError(t, l.signUp("released-", size/3))
 	released := l.released("notifyq-worker")
 	until(t, "the release's worker has sent a mail", func() bool { return released.logged("job.sent", "") > 0 })
 	l.worker()
@@ -150,12 +144,6 @@ func TestSystemNoticeLedger(t *testing.T) {
 	t.Logf("%d sign-ups, %d codes, %d newsletters, %d opt-outs",
 		len(committed), len(l.usersWith("Code")), len(l.usersWith("Newsletter")), len(optOuts))
 }
-
-// These are the modes of signUpsScript.
-const (
-	withOtherMail = "all"
-	onlyWelcome   = "welcome"
-)
 
 const ledgerKey = "ledger-0123456789abcdef"
 
@@ -207,8 +195,8 @@ func newNoticeLedger(t *testing.T) *noticeLedger {
 	return l
 }
 
-func (l *noticeLedger) signUp(prefix string, count int, mode string) error {
-	out, err := l.node(l.db.Schema, l.api.base(), ledgerKey, prefix, strconv.Itoa(count), mode)
+func (l *noticeLedger) signUp(prefix string, count int) error {
+	out, err := l.node(l.db.Schema, l.api.base(), ledgerKey, prefix, strconv.Itoa(count))
 	if err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}

@@ -21,7 +21,7 @@ import (
 // The latest release's relay publishes the plain events of today's writers, first alone and then beside today's relay.
 func TestSystemRollingUpgradeWithApplicationEvents(t *testing.T) {
 	begin(t)
-	r := newRolling(t, "WEBHOOK_TOPICS=*") // the upgrade step
+	r := newRolling(t, "WEBHOOK_TOPICS=*")
 	old := r.released("notifyq-worker")
 	r.awaitReady(old)
 	r.migrate()
@@ -178,7 +178,7 @@ func TestSystemRollingUpgradeWithOrderedEvents(t *testing.T) {
 	}
 
 	status := before.get("/status").want(http.StatusOK).body
-	for _, problem := range []string{"workers_outdated", "publishers_compete", "settings_differ"} {
+	for _, problem := range []string{"publishers_compete", "settings_differ"} {
 		require.NotContains(t, status, problem, "the release must accept what today's relay registers")
 	}
 	r.db.CheckInvariants(t)

@@ -27,7 +27,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/publishers/webhook"
@@ -78,7 +77,7 @@ func TestSystemWebhookLedger(t *testing.T) {
 	}
 
 	l.write(level.Size(30, 500))
-	l.finishUpgrade(workers[0])
+	l.awaitNoRows("webhook_deliveries", "published_at is null")
 
 	for _, c := range l.customers {
 		c.requireExactly(l.committed())
@@ -154,8 +153,7 @@ func (l *webhookLedger) subscribe(tenant, filter string, topics ...string) *cust
 	return l.addCustomer(tenant, settings, topics)
 }
 
-// subscribeMoved creates an endpoint that keeps the secret, the header and the body of an earlier system. The latest release
-// cannot send to it.
+// subscribeMoved creates an endpoint that keeps the secret, the header and the body of an earlier system.
 func (l *webhookLedger) subscribeMoved(tenant string) *customer {
 	settings := notifyq.WebhookSettings{
 		Events:  []string{"@application"},
@@ -256,19 +254,6 @@ func (l *webhookLedger) killDuringRequests(p *process) {
 		_, err := l.db.Pool.Exec(ctx, "update "+l.table("webhook_deliveries")+" set next_attempt_at = now()"+claims, id)
 		require.NoError(l.t, err)
 	}
-}
-
-// finishUpgrade stops the latest release's worker once it has nothing to send, and waits for the deliveries that it has postponed.
-func (l *webhookLedger) finishUpgrade(released *process) {
-	postponed := "last_error is not distinct from '" + store.SecretUnreadable + "'"
-	l.awaitNoRows("webhook_deliveries", "published_at is null and not "+postponed)
-
-	released.terminate()
-	require.Zero(l.t, released.code())
-
-	_, err := l.db.Pool.Exec(l.t.Context(), "update "+l.table("webhook_deliveries")+" set next_attempt_at = now() where claim_token is null and "+postponed)
-	require.NoError(l.t, err)
-	l.awaitNoRows("webhook_deliveries", "published_at is null")
 }
 
 // write lets the writers run concurrently, each for a number of transactions.
@@ -516,8 +501,8 @@ func (c *customer) requireExactly(committed []ledgerEvent) {
 	require.Empty(c.t, unexpected, "%s got events that were not committed for it", c.name)
 }
 
-// requireLog compares the logs of up to 100 deliveries with the requests. Each logged response must have been given. The latest
-// release logs nothing, so only a moved endpoint's log must be complete, except for one response for each killed worker.
+// requireLog compares the logs of up to 100 deliveries with the requests. Each logged response must have been given. The log
+// must be complete, except for one response for each killed worker.
 func (c *customer) requireLog(client *notifyq.Client, kills int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -544,9 +529,7 @@ func (c *customer) requireLog(client *notifyq.Client, kills int) {
 			require.NotContains(c.t, a.Response+a.Error, "canary", c.name)
 		}
 
-		if c.isMoved() {
-			require.Equal(c.t, http.StatusOK, d.LastStatus, c.name)
-			require.GreaterOrEqual(c.t, len(c.responses[id])-len(unlogged), min(len(c.responses[id]), 10)-kills, c.name)
-		}
+		require.Equal(c.t, http.StatusOK, d.LastStatus, c.name)
+		require.GreaterOrEqual(c.t, len(c.responses[id])-len(unlogged), min(len(c.responses[id]), 10)-kills, c.name)
 	}
 }
