@@ -369,7 +369,6 @@ func (r *Relay) settings() []registration.Setting {
 		DefaultTopics: r.options.DefaultTopics,
 		Publisher:     action.CleanText(publisherType, action.MaxTextBytes),
 		Purges:        r.runsPurges(),
-		Revision:      registration.RelayRevision,
 	}))
 }
 

@@ -571,8 +571,6 @@ func (w *Worker) settings() []registration.Setting {
 	}
 	if w.relay != nil {
 		all = append(all, w.relay.settings()...)
-	} else {
-		all = append(all, registration.Outbox(nil))
 	}
 
 	return slices.Concat(all, eventRetentionSettings(cfg.EventRetention, cfg.ParkedRetention), w.tenantRelay.settings())

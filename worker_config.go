@@ -671,7 +671,6 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, provider ProviderConfi
 		registration.New(key("PUBLIC_URL", "UnsubscribeURL"), cfg.UnsubscribeURL),
 		registration.New(key("GIVE_UP_AFTER_HOURS", "Retry.GiveUpAfter"), cfg.Retry.GiveUpAfter),
 		registration.New(key("MAX_UNANSWERED_CALLS", "MaxUnansweredCalls"), cfg.MaxUnansweredCalls),
-		// The previous release registers another field, so its default is not compared with this one.
 		registration.New(key("AUTO_SUPPRESS", "DisableAutoSuppress"), cfg.DisableAutoSuppress),
 		registration.New(key("WorkerConfig.Prepare", ""), cfg.hasPrepareHook()),
 		registration.New(key("WorkerConfig.Resolve", ""), cfg.hasResolveHook()),

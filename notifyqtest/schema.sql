@@ -497,14 +497,14 @@ CREATE TABLE notification_queue (
     refused_at             timestamptz,
     error_code             text,
     provider               text,
-    feature_claim          uuid, -- encoded: unused, but the previous release writes it
+    feature_claim          uuid, -- encoded: unused, but the previous release looks for it
     waits_for              text COLLATE "C", -- encoded: why a pre-send check returned the job
     paced_by               uuid,
     cancel_reason          text,
     sensitive_payload      json,
     refunded_until         timestamptz,
     deadline_at            timestamptz,
-    guarded_claim          uuid, -- encoded: unused, but the previous release writes it
+    guarded_claim          uuid, -- encoded: unused, but the previous release looks for it
 
     CONSTRAINT notification_queue_pkey PRIMARY KEY (id)
 ) WITH (fillfactor=80, autovacuum_vacuum_scale_factor=0.01, autovacuum_vacuum_threshold=2000, autovacuum_vacuum_cost_delay=0, autovacuum_analyze_scale_factor=0.05, vacuum_truncate=off);

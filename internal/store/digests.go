@@ -78,12 +78,10 @@ select q.id
 // FoldedKey returns the bucket's recipient key for comparisons.
 func (b *DigestBucket) FoldedKey() string { return FoldKey(b.Channel, b.RecipientKey) }
 
-// LockName is the same for all buckets that can have an item in common.
-func (b *DigestBucket) LockName() string { return b.lockNameFor(b.FoldedKey()) }
-
-// lockNameFor must not change, because workers of the previous release take the lock too.
-func (b *DigestBucket) lockNameFor(recipientKey string) string {
-	return strings.Join([]string{b.Tenant, b.Channel, recipientKey, b.Category, b.Key}, "\n")
+// LockName is the same for all buckets that can have an item in common. It must not change, because workers of the previous
+// release take the lock too.
+func (b *DigestBucket) LockName() string {
+	return strings.Join([]string{b.Tenant, b.Channel, b.FoldedKey(), b.Category, b.Key}, "\n")
 }
 
 // LockDigests serializes the builders of the buckets until tx ends, and returns the claims that are still held. Other items
@@ -101,11 +99,7 @@ func (s *Store) queueDigestLocks(b *pgx.Batch, buckets []DigestBucket) {
 	prefix := "notifyq digest\n" + s.schema + "\n"
 	names := make([]string, 0, len(buckets))
 	for i := range buckets {
-		bucket := &buckets[i]
-		names = append(names, prefix+bucket.LockName())
-		if bucket.RecipientKey != bucket.FoldedKey() { // the previous release locks the key as it is stored
-			names = append(names, prefix+bucket.lockNameFor(bucket.RecipientKey))
-		}
+		names = append(names, prefix+buckets[i].LockName())
 	}
 
 	b.Queue(digestTimeoutsSQL)

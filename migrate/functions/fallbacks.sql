@@ -267,7 +267,7 @@ begin
 end $$;
 
 
--- Unused. The previous release grants it by name.
+-- Unused. The previous release infers a lost version from its name.
 create or replace function {{.Schema}}.settle_fallbacks(fallbacks uuid[], due boolean) returns void
     language plpgsql set search_path = pg_catalog, pg_temp
 as $$

@@ -101,7 +101,7 @@ begin
 end $$;
 
 
--- Unused. The previous release grants it by name.
+-- Unused. The previous release infers a lost version from its name.
 create or replace function {{.Schema}}.request_fingerprint(
     channel text, delay_us bigint, send_at timestamptz, expires_at timestamptz, max_attempts integer, on_ambiguous text, payload text,
     priority integer, recipient text

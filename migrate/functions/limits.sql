@@ -53,7 +53,7 @@ begin
 end $$;
 
 
--- Unused. The previous release grants it by name.
+-- Unused. The previous release infers a lost version from its name.
 create or replace function {{.Schema}}.check_limits(of_tenant text, jobs integer, out horizon_us bigint, out backlog_full boolean)
     language plpgsql
 as $$
@@ -62,7 +62,7 @@ begin
 end $$;
 
 
--- Unused. The previous release grants it by name.
+-- Unused. The previous release infers a lost version from its name.
 create or replace function {{.Schema}}.scheduling_limits(of_tenant text, out horizon_us bigint, out room integer)
     language plpgsql
 as $$
@@ -78,7 +78,7 @@ begin
 end $$;
 
 
--- Unused. The previous release grants it by name.
+-- Unused. The previous release infers a lost version from its name.
 create or replace function {{.Schema}}.backlog_room(of_tenant text, max_jobs integer, changed_at timestamptz) returns integer
     language plpgsql
 as $$

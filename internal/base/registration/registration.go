@@ -138,16 +138,9 @@ type Relay struct {
 
 	// DefaultTopics is set if Topics is the default of WEBHOOK_TOPICS.
 	DefaultTopics bool `json:"defaultTopics,omitempty"`
-
-	// Revision is always RelayRevision.
-	Revision int `json:"revision,omitempty"`
 }
 
-// RelayRevision is only for the previous release, which reports a relay without it as outdated.
-const RelayRevision = 1
-
-// Outbox returns the setting that describes a process's relay. A worker without one registers nil, or the previous release would
-// report it as outdated.
+// Outbox returns the setting that describes a process's relay.
 func Outbox(relay *Relay) Setting {
 	return Setting{Key: Key{Name: "outbox", Rule: Describes}, Relay: relay}
 }

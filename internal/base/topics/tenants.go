@@ -97,7 +97,7 @@ func (o Offer) CheckPattern(pattern string) error {
 	return errors.New("must match one of " + listNames(o.Names()))
 }
 
-// Stored returns a filter as it is stored. Own becomes *, which means the same and which workers of 0.9.0 understand.
+// Stored returns a filter as it is stored. Own becomes *, which means the same.
 func Stored(filter []string) []string {
 	stored := slices.Clone(filter)
 	for i := range stored {

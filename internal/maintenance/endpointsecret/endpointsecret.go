@@ -4,11 +4,10 @@
 // Each value is encrypted for a context, and decrypts only with the same one:
 //
 //	a secret           the endpoint's ID, so that it cannot be copied to another row
-//	a custom secret    the ID, in a context that workers of 0.9.0 do not know
+//	a custom secret    the ID, in a context of its own
 //	headers            the ID and the URL, so that they never go to another URL
 //
-// A custom endpoint has an imported secret, headers or only the data as its body. A worker of 0.9.0 would send it wrong requests.
-// That worker cannot decrypt the secret, so it leaves the deliveries waiting and uses no attempts. An endpoint stays custom.
+// A custom endpoint has an imported secret, headers or only the data as its body. An endpoint stays custom.
 package endpointsecret
 
 import (

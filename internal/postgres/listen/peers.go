@@ -126,9 +126,6 @@ const (
 	markerFormat = "mine %s %d"        // the loop, and its local wake-ups
 )
 
-// turnsPrefix begins a loop's ID. The previous release takes turns only with peers that have it.
-const turnsPrefix = "t"
-
 // The states in a report.
 const (
 	stateReady   = "ready"
@@ -150,7 +147,7 @@ func NewPeer(kind, work string, loop Loop) *Peer {
 	return &Peer{
 		kind:    kind,
 		prefix:  fmt.Sprintf("%s %x ", kind, group[:8]),
-		id:      turnsPrefix + rand.Text()[:12],
+		id:      rand.Text()[:12],
 		loop:    loop,
 		wake:    NewThrottle(loop.Wake),
 		changed: make(chan struct{}, 1),

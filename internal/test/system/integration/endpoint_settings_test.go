@@ -240,7 +240,7 @@ func TestHeadersSurviveRotationsAndWaitAfterALostKey(t *testing.T) {
 	require.Equal(t, "a", request.header.Get("X-Api-Key"))
 }
 
-// An API of 0.9.0 changes only the column url.
+// An update with SQL changes only the column url.
 func TestHeadersNeverGoToAnotherURL(t *testing.T) {
 	t.Parallel()
 	h := newHookFixture(t)

@@ -65,18 +65,6 @@ func TestHealthNamesWorkersWhoseSettingsDiffer(t *testing.T) {
 	b.health(b.client)
 }
 
-func TestHealthAcceptsTheFormerDefaultOfAutoSuppress(t *testing.T) {
-	t.Parallel()
-	b := newBundle(t)
-	b.start(b.named("new", "EMAIL"))
-	require.Eventually(t, func() bool { return b.count("@workers") == 1 }, patience, poll)
-
-	// Workers of 0.9.0 register this, with a fingerprint only if they suppress.
-	b.exec(`insert into @processes values (gen_random_uuid(), now(), now() + interval '1 hour', 'worker', 'old',
-		'[{"name": "AUTO_SUPPRESS", "field": "AutoSuppress", "channel": "EMAIL"}]')`)
-	b.health(b.client)
-}
-
 func TestHealthComparesTheAPIWithWorkers(t *testing.T) {
 	t.Parallel()
 	h := newHookFixture(t)

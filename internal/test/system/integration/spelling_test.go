@@ -200,8 +200,8 @@ func TestReportsFindJobsInAnotherCase(t *testing.T) {
 	require.Len(t, history, 1)
 }
 
-// A builder of 0.9.0 locks the key as it is stored.
-func TestDigestBuilderLocksTheStoredAndTheFoldedKey(t *testing.T) {
+// The previous release takes the same lock.
+func TestDigestBuilderLocksTheFoldedKey(t *testing.T) {
 	t.Parallel()
 	b, ctx := newBundle(t), t.Context()
 	tx, err := b.Pool.Begin(ctx)
@@ -210,10 +210,9 @@ func TestDigestBuilderLocksTheStoredAndTheFoldedKey(t *testing.T) {
 
 	_, err = b.store.LockDigests(ctx, tx, []store.DigestBucket{{Channel: "EMAIL", RecipientKey: "Ann@example.test"}}, store.Claims{})
 	require.NoError(t, err)
-	for _, key := range []string{"Ann@example.test", annMail} {
-		name := "notifyq digest\n" + b.Schema + "\n\nEMAIL\n" + key + "\n\n"
-		require.False(t, one[bool](b, `select pg_try_advisory_xact_lock(hashtextextended($1, 0))`, name), key)
-	}
+
+	name := "notifyq digest\n" + b.Schema + "\n\nEMAIL\n" + annMail + "\n\n"
+	require.False(t, one[bool](b, `select pg_try_advisory_xact_lock(hashtextextended($1, 0))`, name))
 }
 
 func TestLimitCountsAnAddressOnceAcrossChannels(t *testing.T) {
