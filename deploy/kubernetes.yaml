@@ -14,7 +14,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job is immutable, so each image tag needs its own name. Kubernetes warns about dots in a name.
-  name: notifyq-migrate-0-9-0
+  name: notifyq-migrate-0-10-0
   labels: {app.kubernetes.io/name: notifyq, app.kubernetes.io/component: migrate}
 spec:
   backoffLimit: 6
@@ -33,7 +33,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: migrate
-          image: registry.example.com/notifyq:0.9.0
+          image: registry.example.com/notifyq:0.10.0
           command: [/notifyq-api, migrate, up]
           env:
             - name: DATABASE_URL
@@ -85,7 +85,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: notifyq, app.kubernetes.io/component: api}
       containers:
         - name: api
-          image: registry.example.com/notifyq:0.9.0
+          image: registry.example.com/notifyq:0.10.0
           command: [/notifyq-api]
           env:
             - name: DATABASE_URL
@@ -165,7 +165,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: notifyq, app.kubernetes.io/component: worker}
       containers:
         - name: worker
-          image: registry.example.com/notifyq:0.9.0
+          image: registry.example.com/notifyq:0.10.0
           command: [/notifyq-worker]
           env:
             - name: DATABASE_URL

@@ -27,9 +27,6 @@ import (
 
 const module = "github.com/notifyq/notifyq"
 
-// neverCompiled is an error that applications get with 0.9.0 too, because QuickUp exists only in tests.
-const neverCompiled = "migrate/example_test.go:20: undefined: migrate.QuickUp"
-
 // CompileExamples compiles the Go code of the release's user docs against the checkout at root. It returns the compiler's errors.
 func (r *Release) CompileExamples(ctx context.Context, root string) ([]string, error) {
 	shown, err := r.shownCode()
@@ -52,7 +49,6 @@ func (r *Release) CompileExamples(ctx context.Context, root string) ([]string, e
 		faults = append(faults, c.faults...)
 	}
 
-	faults = slices.DeleteFunc(faults, func(fault string) bool { return fault == neverCompiled })
 	slices.Sort(faults)
 	return slices.Compact(faults), nil
 }
