@@ -306,7 +306,6 @@ func (w *Worker) presendChecks(cfg *engine.Config) presend.Checks {
 		Pool:          cfg.AdmitPool,
 		Categories:    categories,
 		Canonical:     address.Canonical,
-		Clean:         address.Clean,
 		International: w.tryInternationalNumber,
 		Logger:        w.log,
 		WarnedAt:      new(atomic.Pointer[time.Time]),

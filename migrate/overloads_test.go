@@ -168,7 +168,7 @@ func TestSystemEveryOverloadIsRefusedOrLeftAlone(t *testing.T) {
 		"canonical_payload", "request_fingerprint", "event_id", "check_invariants", "publish", "wake",
 		"group_subqueue", "cancel_jobs", "replace_group", "sweep_group", "sensitive_placeholder", "add_fallback",
 		"send_webhook", "try_send_webhook", "notify_json", "check_new_users", "text_rule", "find_sign_ups", "measure_json",
-		"find_waiting_opt_outs", "find_opting_out_users", "address_keys",
+		"find_waiting_opt_outs", "find_opting_out_users", "find_unread_opt_outs", "address_keys",
 		"refuse_row", "check_notification_row", "check_queue_row", "check_event_row",
 	}, functionNames(t, admin, "notifyq"))
 

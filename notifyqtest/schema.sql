@@ -393,6 +393,7 @@ CREATE TABLE notice_requests (
     last_error        text,
     replayed_events   text[],
     inherits_priority boolean,
+    opt_outs_kept     boolean,
 
     CONSTRAINT notice_requests_pkey PRIMARY KEY (id),
     CONSTRAINT notice_requests_end CHECK ((outcome IS NULL) = (ended_at IS NULL)),
@@ -401,6 +402,7 @@ CREATE TABLE notice_requests (
 CREATE INDEX notice_requests_addresses ON notice_requests USING gin (address_keys(tenant, jsonb_path_query_array(COALESCE(new_users, '[]'::jsonb), '$[*]."addresses".*'::jsonpath))) WITH (fastupdate=off) WHERE COALESCE(new_users, '[]'::jsonb) <> '[]'::jsonb;
 CREATE INDEX notice_requests_any_opt_out ON notice_requests ((ARRAY[tenant])) WHERE jsonb_path_match(new_users, '($[*]."preferences"[*]."enabled" == false)'::jsonpath);
 CREATE INDEX notice_requests_any_sign_up ON notice_requests ((ARRAY[tenant])) WHERE ended_at IS NULL AND jsonb_typeof(new_users) = 'array'::text;
+CREATE INDEX notice_requests_any_unread ON notice_requests ((ARRAY[tenant])) WHERE ended_at IS NULL AND jsonb_typeof(new_users) = 'array'::text AND opt_outs_kept IS NULL;
 CREATE INDEX notice_requests_due ON notice_requests (priority, tenant, next_attempt_at) WHERE ended_at IS NULL AND NOT postponed;
 CREATE INDEX notice_requests_ended ON notice_requests (ended_at) WHERE ended_at IS NOT NULL;
 CREATE INDEX notice_requests_group ON notice_requests (group_name, tenant, created_at) WHERE group_name IS NOT NULL;
@@ -1083,8 +1085,10 @@ CREATE TABLE user_preferences (
     CONSTRAINT user_preferences_pkey PRIMARY KEY (tenant, ref, category, channel)
 );
 CREATE INDEX user_preferences_category_off ON user_preferences (category_off_at) WHERE category_off_at IS NOT NULL AND channel <> ''::text;
+CREATE INDEX user_preferences_listed ON user_preferences (GREATEST(source_at, changed_at)) WHERE NOT enabled AND channel <> ''::text;
 CREATE INDEX user_preferences_off ON user_preferences (changed_at) WHERE NOT enabled AND channel <> ''::text;
 CREATE INDEX user_preferences_tenant_category_off ON user_preferences (tenant, category_off_at) WHERE category_off_at IS NOT NULL AND category <> ''::text;
+CREATE INDEX user_preferences_tenant_listed ON user_preferences (tenant, GREATEST(source_at, changed_at)) WHERE NOT enabled;
 CREATE INDEX user_preferences_tenant_off ON user_preferences (tenant, changed_at) WHERE NOT enabled;
 
 -- Users and their choices, kept until the user is erased.
@@ -3560,6 +3564,40 @@ begin
     end loop;
 end $$;
 
+create or replace function {{.Schema}}.find_unread_opt_outs(tenants text[], addresses text[]) returns setof integer
+    language plpgsql stable set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = on set jit = off
+    set enable_indexscan = off set enable_sort = off set enable_hashagg = on set plan_cache_mode = force_generic_plan
+as $$
+begin
+    return query
+    with wanted as materialized (
+        select x.n::integer, x.tenant, x.address from unnest(tenants, addresses) with ordinality x (tenant, address, n)
+    ), requests as materialized (
+        select array_agg(w.n) as positions, w.tenant, r.id
+          from wanted w, lateral (select {{.Schema}}.address_keys(w.tenant, jsonb_build_array(w.address)) offset 0) k (keys),
+               lateral (select r.id from {{.Schema}}.notice_requests r
+                         where {{.Schema}}.address_keys(r.tenant, jsonb_path_query_array(coalesce(r.new_users, '[]'), '$[*].addresses.*')) && k.keys
+                           and coalesce(r.new_users, '[]') <> '[]' offset 0) r
+         group by w.tenant, r.id
+    ), owners as materialized (
+        select q.positions, q.tenant, r.ids, r.unread from requests q,
+               lateral (select array(select jsonb_path_query(r.new_users, '$[*].id') #>> '{}') as ids,
+                               r.ended_at is null and r.opt_outs_kept is null as unread
+                          from {{.Schema}}.notice_requests r where r.id = q.id offset 0) r
+         union all
+        select array[w.n], w.tenant, array[u.id], false from wanted w,
+               lateral (select k.tenant, k.ref from {{.Schema}}.user_contacts k where k.canonical = w.address offset 0) k,
+               lateral (select u.id from {{.Schema}}.users u where u.ref = k.ref offset 0) u
+         where k.tenant = w.tenant
+    )
+    select unnest(o.positions)
+      from owners o
+     where exists (select from {{.Schema}}.notice_requests r
+                    where array[r.tenant] && array[o.tenant] and coalesce(r.new_users, '[]') @> '[{"preferences": [{"enabled": false}]}]'
+                      and jsonb_path_query_array(coalesce(r.new_users, '[]'), '$[*] ? (@.preferences[*].enabled == false).id') ?| o.ids
+                      and (o.unread or r.ended_at is null and r.opt_outs_kept is not true) offset 0);
+end $$;
+
 create or replace function {{.Schema}}.try_send_webhook(tenant text, topic text, data text, id uuid default null)
     returns table (event_id uuid, deliveries integer, error_code text, error text)
     language plpgsql set search_path = pg_catalog, pg_temp set standard_conforming_strings = on
@@ -3784,6 +3822,7 @@ CREATE VIEW notification_jobs AS
 COMMENT ON FUNCTION backlog_room(text,integer,timestamp with time zone) IS 'constraint request_needs_newer_relay';
 COMMENT ON FUNCTION change_tenant_key(text,text,text,bytea,text[],bigint,text,text) IS 'changed in notifyq schema 80';
 COMMENT ON FUNCTION check_event_row(uuid,smallint,integer,smallint,text,text,bytea,integer,uuid,text,timestamp with time zone,timestamp with time zone,text) IS 'marked in notifyq schema 85';
+COMMENT ON FUNCTION check_invariants() IS 'notifyq schema version 88';
 COMMENT ON FUNCTION check_limits(text,integer) IS 'constraint job_needs_newer_worker';
 COMMENT ON FUNCTION parse_recipient(text,text) IS 'changed in notifyq schema 73';
 COMMENT ON FUNCTION publish(text,text,text,jsonb,boolean,text,uuid,bytea) IS 'changed in notifyq schema 62';
@@ -3798,4 +3837,4 @@ GRANT EXECUTE ON FUNCTION check_notification_row(text,text,text,smallint,smallin
 GRANT EXECUTE ON FUNCTION check_queue_row(smallint,smallint,smallint,smallint,integer,uuid,text,timestamp with time zone,timestamp with time zone,timestamp with time zone,timestamp with time zone,timestamp with time zone) TO pg_write_all_data;
 GRANT EXECUTE ON FUNCTION record_erasure(text[],text,text,text,integer) TO pg_write_all_data;
 GRANT EXECUTE ON FUNCTION refuse_row(text) TO pg_write_all_data;
-INSERT INTO schema_version (version) VALUES (87);
+INSERT INTO schema_version (version) VALUES (88);

@@ -111,7 +111,7 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 	}
 
 	err = c.atomically(ctx, "erase user", func(q store.Querier) error {
-		return erase.KeepOptOuts(ctx, core.Of(c.queueWith(action.Options{})), q, erase.SignUps{Tenant: &c.tenant, User: id})
+		return erase.KeepOptOuts(ctx, core.Of(c.queueWith(action.Options{})), q, erase.SignUps{Tenant: &c.tenant, Users: []string{id}})
 	})
 	if err != nil {
 		return notifyq.Erased{}, err
@@ -184,9 +184,6 @@ func (c *Client) startErasure(ctx context.Context, q store.Querier, id string) (
 	}
 
 	if err := c.disownTokens(ctx, q, ref); err != nil {
-		return "", err
-	}
-	if err := c.store.KeepPastOptOuts(ctx, q, c.tenant, ref); err != nil {
 		return "", err
 	}
 	if err := c.store.HashOptOutsOf(ctx, q, c.tenant, ref); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/consent"
 	"github.com/notifyq/notifyq/internal/base/jobtext"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
@@ -261,14 +262,9 @@ func (c *Client) readConsent(ctx context.Context, q store.Querier, profile *Prof
 		profile.QuietHours = quiet.From + " to " + quiet.Until
 	}
 
-	chosen, err := c.loadChoices(ctx, q, ref)
-	if err != nil {
-		return err
-	}
-
 	profile.Preferences = make([]Choice, len(list))
 	for i, preference := range list {
-		shown := c.decidingChoice(&preference, chosen[ref], stored.contacts).toChoice()
+		shown := shownChoice(c.decidingChoice(&preference, stored))
 		shown.Category = preference.Category
 		shown.Channel = preference.Channel
 		shown.Enabled = preference.Enabled
@@ -315,18 +311,21 @@ func (c *Client) blocksOf(user *UserSummary, contacts []contactSuppressions) []B
 }
 
 // decidingChoice returns the choice that has decided pref.
-func (c *Client) decidingChoice(pref *Preference, chosen choices, contacts []contactSuppressions) choice {
+func (c *Client) decidingChoice(pref *Preference, stored storedConsent) consent.Choice {
 	if pref.Essential {
-		return choice{subject: pref.subject(), source: "essential"}
+		return consent.Choice{Category: pref.Category, Source: "essential"}
 	}
 
-	latest := chosen.latest(pref.Category, pref.Channel, choice{subject: pref.subject(), enabled: true, source: "default"})
-	if pref.Enabled || !latest.enabled {
+	latest := stored.chosen.Decide(pref.Category, string(pref.Channel))
+	if latest.State == "" {
+		latest = consent.Choice{Category: pref.Category, Source: "default"}
+	}
+	if pref.Enabled || latest.State == consent.Off {
 		return latest
 	}
 
 	// No stored choice has turned the preference off, so look for an unsubscribe of a current address.
-	for _, contact := range contacts {
+	for _, contact := range stored.contacts {
 		if contact.past || !covers(pref.Channel, contact.channel) {
 			continue
 		}
@@ -338,11 +337,7 @@ func (c *Client) decidingChoice(pref *Preference, chosen choices, contacts []con
 
 		for _, entry := range contact.entries {
 			if entry.Reason == notifyqtype.SuppressionUnsubscribe && suppression.Blocks(&entry, &job, false) {
-				return choice{
-					subject:  subject{category: entry.Category, channel: contact.channel},
-					source:   fromAddress,
-					sourceAt: entry.CreatedAt,
-				}
+				return consent.Choice{Category: entry.Category, Source: store.FromAddress, SourceAt: entry.CreatedAt}
 			}
 		}
 	}

@@ -184,7 +184,7 @@ func TestExplainSaysHowEachPreferenceChanged(t *testing.T) {
 	expect("link", false)
 	formtest.Open(t, a.Handler(), link).Tick("news EMAIL", true).Press("Save preferences")
 	expect("page", true)
-	a.exec("update @user_preferences set enabled = false, changed_at = now()") // as 0.4.0 does
+	a.exec("update @user_preferences set enabled = false, changed_at = now() where channel = 'EMAIL'") // as 0.4.0 does
 	expect("unknown", false)
 	a.prefer("ann", email, true)
 	a.unsubscribe(home, "news")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/base/consent"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/store"
@@ -118,6 +119,12 @@ type exportHead struct {
 	Shared      []string    `json:"sharedAddresses"`
 }
 
+// isInEffect is false for an opt-out that the user has withdrawn, and for the withdrawal itself.
+func isInEffect(ch consent.Choice, all consent.Choices) bool {
+	withdrawals := all.Without(func(o consent.Choice) bool { return o.State != consent.Cleared })
+	return append(consent.Choices{ch}, withdrawals...).Decide(ch.Category, ch.Channel).State != ""
+}
+
 func (e *export) writeUser(ctx context.Context) error {
 	c := e.client
 	ref := *person.Ref(&e.User)
@@ -136,8 +143,8 @@ func (e *export) writeUser(ctx context.Context) error {
 		}
 
 		for _, ch := range chosen[ref] {
-			if !ch.reset {
-				stored = append(stored, ch.toChoice())
+			if isInEffect(ch, chosen[ref]) {
+				stored = append(stored, shownChoice(ch))
 			}
 		}
 

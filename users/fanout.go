@@ -19,6 +19,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/consent"
 	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
@@ -49,9 +50,9 @@ type fanOut struct {
 	now        time.Time // by the database clock
 	category   Category
 	essential  bool
-	policyZone string                // for inbox items
-	chosen     map[uuid.UUID]choices // by ref
-	waiting    *waitingOptOuts       // set by the unit's first query; see sharedLock
+	policyZone string                        // for inbox items
+	chosen     map[uuid.UUID]consent.Choices // by ref
+	waiting    *waitingOptOuts               // set by the unit's first query; see sharedLock
 	knownUsers map[string]*addressee
 	toNotify   []*addressee // those who have not had the notice, in the order of their IDs
 	blocked    []string     // the users for whom its key was retracted before they had it; they are not in knownUsers
@@ -350,7 +351,7 @@ select statement_timestamp(), c.definition::text, exists (` + essentialNamesSQL 
 	audienceSQL = `
 select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, ''), coalesce(u.locale, ''), coalesce(u.time_zone, ''),
        u.secret, n.fingerprint, n.sensitive_hash, ` + contactsSQL + `,
-       ` + chosenSQL + `,
+       ` + store.ChoicesSQL + `,
        exists (select from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.removed_at is not null and not k.device offset 0),
        exists (select from @user_notices m where m.tenant = u.tenant and m.ref = u.ref and m.key = chr(10) || $5::uuid::text offset 0)
   from (select exists (select from @tenant_purges p where $1::text <> '' and p.tenant = $1 and p.finished_at is null) as purging,
@@ -385,7 +386,7 @@ func (f *fanOut) loadCategory(ctx context.Context) error {
 // loadAudience reads the category and locks the users. Its snapshot is taken after sharedLock.
 func (f *fanOut) loadAudience(ctx context.Context) error {
 	f.knownUsers = make(map[string]*addressee, len(f.notice.To))
-	f.chosen = map[uuid.UUID]choices{}
+	f.chosen = map[uuid.UUID]consent.Choices{}
 
 	var row addressee
 	var purging, hasTombstone bool
@@ -434,7 +435,7 @@ func (f *fanOut) loadAudience(ctx context.Context) error {
 		}
 
 		user := row
-		f.chosen[user.ref] = parseChoices(preferences)
+		f.chosen[user.ref] = store.ParseChoices(preferences)
 		user.contacts = parseContacts(contacts)
 		user.replayed = user.earlier.fingerprint != nil
 		f.knownUsers[user.ID] = &user
@@ -513,7 +514,7 @@ func (f *fanOut) loadChoices(ctx context.Context) error {
 func (f *fanOut) addWaitingOptOuts() {
 	for _, user := range f.toNotify {
 		optOuts := (*f.waiting)[store.UserKey{Tenant: f.client.tenant, ID: user.ID}]
-		f.chosen[user.ref] = f.chosen[user.ref].withWaiting(optOuts, f.notice.Category, f.category)
+		f.chosen[user.ref] = withWaiting(f.chosen[user.ref], optOuts, f.notice.Category, f.category)
 	}
 }
 
@@ -610,12 +611,12 @@ func (f *fanOut) planUser(user *addressee) error {
 }
 
 func (f *fanOut) allowsChannel(user *addressee, channel notifyq.Channel) bool {
-	return f.essential || f.chosen[user.ref].allow(f.notice.Category, f.category.viaFor(channel), channel)
+	return f.essential || f.category.allows(f.chosen[user.ref], f.notice.Category, channel)
 }
 
 // whyOff tells a user's own choice from the default of an opt-in channel.
 func (f *fanOut) whyOff(user *addressee, channel notifyq.Channel) skipReason {
-	if f.chosen[user.ref].enabled(f.notice.Category, channel, true) {
+	if f.chosen[user.ref].Allows(f.notice.Category, string(channel), true) {
 		return skipOptIn
 	}
 	return skipPreference

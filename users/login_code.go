@@ -23,14 +23,14 @@ func (f *fanOut) exemptLoginCode(ctx context.Context) error {
 
 	exemption := suppression.ExemptionOf(high, f.notice.Sensitive, policy)
 	for ref, all := range f.chosen {
-		f.chosen[ref] = all.without(exemption)
+		f.chosen[ref] = exemption.Applying(all)
 	}
 	return nil
 }
 
 func (f *fanOut) passesAChoice(exemption suppression.Exemption) bool {
 	for _, all := range f.chosen {
-		if len(all.without(exemption)) < len(all) {
+		if len(exemption.Applying(all)) < len(all) {
 			return true
 		}
 	}

@@ -283,7 +283,7 @@ func TestSystemProxyRepeatsOldLinksAtTheNewDatabase(t *testing.T) {
 	requireRepeated("GET", page, "")
 	requireRepeated("GET", "/me/inbox", "")
 	requireRepeated("PATCH", "/me/preferences", `{"preferences":[{"category":"news","channel":"EMAIL","enabled":false}]}`)
-	require.Equal(t, 1, m.to.count("user_preferences where not enabled"))
+	require.Equal(t, 1, m.to.count("user_preferences where channel = 'EMAIL' and not enabled"))
 	require.Equal(t, http.StatusGone, status(old, "POST", page, oneClick))
 
 	require.Equal(t, http.StatusOK, status(proxy, "POST", m.mail["acme"].UnsubscribeURL, oneClick))

@@ -225,6 +225,10 @@ func (c *Client) hasBlockedOptIn(ctx context.Context, q store.Querier, by *choos
 	}
 
 	return slices.ContainsFunc(changes, func(change Preference) bool {
+		if change.Category == AllCategories {
+			return change.Enabled && !isTicked(list, change.subject())
+		}
+
 		pref := findPreference(list, change.subject())
 		return change.Enabled && pref != nil && pref.Blocked != ""
 	}), nil

@@ -301,7 +301,7 @@ func TestAnOptInKeepsAnOptOutThatBeginsAfterItsCheck(t *testing.T) {
 
 	var onRead func(conn *pgx.Conn)
 	hooked := s.withHook(func(conn *pgx.Conn, sql string) {
-		if onRead != nil && sql == s.qualify(choicesSQL) {
+		if onRead != nil && sql == s.store.ChoicesStmt(nil).SQL {
 			onRead(conn)
 		}
 	})

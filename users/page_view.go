@@ -75,7 +75,7 @@ func (v view) boxes() iter.Seq[*viewBox] {
 type pageState struct {
 	tenant  string
 	list    []Preference
-	consent consent
+	consent storedConsent
 	timing  offeredTiming
 }
 

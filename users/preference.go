@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/consent"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -21,7 +22,7 @@ const maxPreferences = maxCategories * maxVia * 2
 const AllCategories = "*"
 
 // AllChannels is the Channel of a [Preference] that turns a whole category off, also on channels that it gains later.
-// Turning the category on turns on its channels, except those that have Via.OptIn or are off for [AllCategories].
+// Turning the category on withdraws its opt-outs. Each channel then has the user's earlier opt-in, or else its default.
 const AllChannels notifyq.Channel = "*"
 
 // Preference is whether a user wants one category on one channel. An essential category is always on. Otherwise, the user's
@@ -46,25 +47,27 @@ type Preference struct {
 	FallbackFor notifyq.Channel `json:"fallbackFor,omitempty"`
 
 	// Blocked is the reason of a suppression that stops these notifications, and that opting in does not remove. It is
-	// "unsubscribe" only for an entry that covers every category or every tenant.
+	// "unsubscribe" only for an entry that covers more than this preference. Turning on [AllCategories] removes the tenant's own.
 	Blocked notifyq.SuppressionReason `json:"blocked,omitempty"`
 
-	// ChannelOff means that the user has turned off [AllCategories] on Channel. A later opt-in to the category overrides that.
+	// ChannelOff means that the user has turned off [AllCategories] on Channel, or that her address is unsubscribed from them.
+	// A later opt-in to the category overrides that, unless Blocked is set.
 	// An entry that is sent back with ChannelOff and without Enabled changes nothing.
 	ChannelOff bool `json:"channelOff,omitempty"`
 
 	// CategoryOff means that the user has turned off [AllChannels] of Category. A later opt-in overrides that only for its channel,
-	// until every channel is on. An entry that is sent back with CategoryOff and without Enabled changes nothing.
+	// until every channel is on. A sign-up's opt-out stays even then.
+	// An entry that is sent back with CategoryOff and without Enabled changes nothing.
 	CategoryOff bool `json:"categoryOff,omitempty"`
 }
 
-// Values of user_preferences.source. Store.KeepOptOuts writes fromAddress, and Put writes "import".
+// Values of user_preferences.source. Package store has the others.
 const (
-	fromAPI     = "api"
-	fromToken   = "token"
-	fromPage    = "page"
-	fromLink    = "link"
-	fromAddress = "address"
+	fromAPI    = "api"
+	fromToken  = "token"
+	fromPage   = "page"
+	fromLink   = "link"
+	fromImport = "import"
 )
 
 // subject is what a preference or a link is about.
@@ -74,10 +77,6 @@ type subject struct {
 }
 
 func (p *Preference) subject() subject { return subject{category: p.Category, channel: p.Channel} }
-
-func (p *Preference) wholeCategory() Preference {
-	return Preference{Category: p.Category, Channel: AllChannels}
-}
 
 // appliesTo reports whether p decides about s.
 func (p *Preference) appliesTo(s subject) bool {
@@ -172,55 +171,54 @@ func (c *Client) listPreferences(
 	q store.Querier,
 	ref uuid.UUID,
 	linked subject,
-) ([]Preference, consent, error) {
+) ([]Preference, storedConsent, error) {
 	var defaults foundDefaults
 	stored, err := c.loadConsent(ctx, q, ref, c.defaultsStmts(&defaults, linked)...)
 	if err != nil {
-		return nil, consent{}, err
+		return nil, storedConsent{}, err
 	}
 	return c.applyConsent(defaults.list(linked), stored), stored, nil
 }
 
-// consent is everything stored that decides a user's preferences.
-type consent struct {
-	chosen   choices
+// storedConsent is everything stored that decides a user's preferences.
+type storedConsent struct {
+	chosen   consent.Choices
 	contacts []contactSuppressions
 	secret   store.Secret // of the suppression list
 }
 
 // loadConsent also runs the statements first, which share its first round trip.
-func (c *Client) loadConsent(ctx context.Context, q store.Querier, ref uuid.UUID, first ...store.Stmt) (consent, error) {
-	var stored consent
-	var found foundChoices
+func (c *Client) loadConsent(ctx context.Context, q store.Querier, ref uuid.UUID, first ...store.Stmt) (storedConsent, error) {
+	var stored storedConsent
+	var found store.People
 	own := []store.Stmt{
-		c.choicesStmt(&found, ref),
+		c.store.ChoicesStmt(&found, ref),
 		c.suppressibleStmt(&stored.contacts, ref),
 		c.store.SecretStmt(&stored.secret),
 	}
 	if err := c.store.QueryAll(ctx, q, slices.Concat(first, own)...); err != nil {
-		return consent{}, err
+		return storedConsent{}, err
 	}
 
-	addresses := append(found.pastAddresses(), canonicalsOf(stored.contacts)...)
+	addresses := append(found.PastAddresses(), canonicalsOf(stored.contacts)...)
 	entries, err := c.store.ReadSuppressionsWith(ctx, q, stored.secret, addresses)
 	if err != nil {
-		return consent{}, err
+		return storedConsent{}, err
 	}
 
-	found.addPastOptOuts(entries)
-	stored.chosen = found.byRef[ref]
+	found.AddPastOptOuts(entries)
+	stored.chosen = choicesByRef(found)[ref]
 	addEntries(stored.contacts, ref, entries)
 	return stored, nil
 }
 
-func (c *Client) applyConsent(defaults []Preference, stored consent) []Preference {
+func (c *Client) applyConsent(defaults []Preference, stored storedConsent) []Preference {
 	list := slices.Clone(defaults)
 	for i := range list {
 		pref := &list[i]
-		_, categoryOff := stored.chosen.categoryOff(pref.Category)
-		pref.Enabled = pref.Essential || stored.chosen.enabled(pref.Category, pref.Channel, pref.Enabled)
-		pref.ChannelOff = !pref.Essential && stored.chosen.channelOff(pref.Channel)
-		pref.CategoryOff = !pref.Essential && categoryOff
+		pref.Enabled = pref.Essential || stored.chosen.Allows(pref.Category, string(pref.Channel), pref.Enabled)
+		pref.ChannelOff = !pref.Essential && !stored.chosen.Allows("", string(pref.Channel), true)
+		pref.CategoryOff = !pref.Essential && stored.chosen.Find(pref.Category, consent.AllChannels).State == consent.Off
 		c.applySuppressions(pref, stored.contacts)
 	}
 	return list

@@ -1,17 +1,16 @@
 package users
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/consent"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -21,8 +20,10 @@ import (
 // An essential category is always on, so turning it on stores no choice.
 //
 // An opt-out is also an entry of the suppression list, so it stops jobs that name only the user's address. Opting in
-// removes the address's unsubscribe entry for that category. Any other suppression stays, and is returned in
-// Preference.Blocked. A change on a channel with an address causes the event [notifyq.TopicSuppressionAdded] or
+// removes the tenant's unsubscribe entry for that category. Turning on a whole channel removes its entry for all categories.
+// The address's other users keep those opt-outs. Any other suppression stays, and is returned in Preference.Blocked.
+//
+// A change on a channel with an address causes the event [notifyq.TopicSuppressionAdded] or
 // [notifyq.TopicSuppressionRemoved], as an unsubscribe link does. There is no event while another user's opt-out
 // keeps the address unsubscribed.
 func (c *Client) SetPreferences(ctx context.Context, id string, changes ...Preference) ([]Preference, error) {
@@ -123,7 +124,7 @@ type chooser struct {
 	source   string
 	defaults []Preference
 	declared map[string]Category
-	stored   *consent // nil from a change until preferencesOf reads it again
+	stored   *storedConsent // nil from a change until preferencesOf reads it again
 
 	// seenOptOut, if set, keeps the suppressions that are newer. Their writers know only an address, and so take no lock of a user.
 	seenOptOut time.Time
@@ -175,7 +176,7 @@ func (c *Client) changePreferences(ctx context.Context, q store.Querier, by *cho
 		return err
 	}
 
-	wanted, err := checkChanges("", by.defaults, before, changes)
+	wanted, err := checkChanges("", before, changes)
 	if err != nil {
 		return err
 	}
@@ -197,24 +198,38 @@ func (c *Client) changePreferences(ctx context.Context, q store.Querier, by *cho
 	var due []dueItem
 	hasEffect := func(pref Preference) bool { return pref.Enabled || pref.Category == "" || wasEnabled(before, &pref) }
 	if slices.ContainsFunc(wanted, hasEffect) {
-		var derived []store.Suppression
-		readOthers := c.store.UserOptOutsStmt(&derived, c.tenant, canonicalsOf(stored.contacts))
+		var others store.People
+		readOthers := c.store.PeopleOfAddressesStmt(&others, canonicalsOf(stored.contacts), &c.tenant)
 		if err := c.store.QueryAll(ctx, q, readOthers, c.dueItemsStmt(&due, by.ref)); err != nil {
 			return err
 		}
-		addOthers(stored.contacts, by.ref, derived)
+		addOthers(stored.contacts, by.ref, others.OptOuts())
 	}
 
-	if err := c.writePreferenceEvents(ctx, q, by.id, by.ref, before, wanted); err != nil {
-		return err
-	}
 	if err := c.showFound(ctx, q, due, by.ref); err != nil { // items that are already due follow the earlier choice
 		return err
 	}
-	if err := c.storePreferences(ctx, q, by.ref, by.source, wanted); err != nil {
+
+	at := stored.chosen.Next()
+	after := stored.chosen
+	var choices []store.NewChoice
+	add := func(pref Preference) {
+		ch := pref.toChoice(by.source, at)
+		after = after.With(ch)
+		choices = append(choices, store.NewChoice{Choice: ch, Ref: by.ref, UserID: by.id, Now: true})
+	}
+
+	for _, pref := range wanted {
+		add(pref)
+	}
+	for _, pref := range c.restoredCategories(by.defaults, wanted, after, stored.contacts) {
+		add(pref)
+	}
+
+	if err := c.store.StoreChoices(ctx, q, choices); err != nil {
 		return err
 	}
-	return c.updateSuppressions(ctx, q, before, wanted, stored)
+	return c.updateSuppressions(ctx, q, before, wanted, stored, after)
 }
 
 // emptiedCategories returns an opt-out for each category whose last channel changes has turned off. A fallback does not count,
@@ -239,10 +254,9 @@ func emptiedCategories(declared map[string]Category, before, after, changes []Pr
 	return emptied
 }
 
-// checkChanges returns changes in their declared spelling, with an empty Category for a whole channel. A whole category becomes
-// its channels; see expandCategories. They are sorted, so that concurrent calls lock rows in the same order. list has the user's
-// state of each entry of defaults. prefix starts the names in errors.
-func checkChanges(prefix string, defaults, list, changes []Preference) ([]Preference, error) {
+// checkChanges returns changes in their declared spelling, with an empty Category for a whole channel. list has the user's
+// preferences. prefix starts the names in errors.
+func checkChanges(prefix string, list, changes []Preference) ([]Preference, error) {
 	var wanted []Preference
 	given := map[subject]bool{}
 	for i, change := range changes {
@@ -270,16 +284,7 @@ func checkChanges(prefix string, defaults, list, changes []Preference) ([]Prefer
 		wanted = append(wanted, Preference{Category: pref.Category, Channel: pref.Channel, Enabled: change.Enabled})
 	}
 
-	wanted = expandCategories(defaults, list, wanted)
-	wanted = dropOverruledOptIns(wanted)
-	wanted = append(wanted, restoredCategories(list, wanted)...)
-
-	slices.SortFunc(wanted, comparePreferences)
-	return wanted, nil
-}
-
-func comparePreferences(a, b Preference) int {
-	return cmp.Or(cmp.Compare(a.Category, b.Category), cmp.Compare(a.Channel, b.Channel))
+	return dropOverruledOptIns(wanted), nil
 }
 
 // changeTarget returns the entry of list that change names, or a new one for a whole channel or category.
@@ -307,141 +312,43 @@ func changeTarget(field string, list []Preference, change Preference) (Preferenc
 	return *pref, nil
 }
 
-// dropOverruledOptIns removes the opt-ins on the channels that wanted turns off for all categories.
+// dropOverruledOptIns removes the opt-ins to what wanted turns off as a whole. They would apply once that is turned on again.
 func dropOverruledOptIns(wanted []Preference) []Preference {
-	var off []notifyq.Channel
+	var channelsOff []notifyq.Channel
+	categoriesOff := map[string]bool{}
 	for _, pref := range wanted {
-		if pref.Category == "" && !pref.Enabled {
-			off = append(off, pref.Channel)
+		switch {
+		case pref.Enabled:
+		case pref.Category == "":
+			channelsOff = append(channelsOff, pref.Channel)
+		case pref.Channel == AllChannels:
+			categoriesOff[pref.Category] = true
 		}
 	}
 
-	return slices.DeleteFunc(wanted, func(pref Preference) bool { return pref.Enabled && overlaps(pref.Channel, off) })
+	return slices.DeleteFunc(wanted, func(pref Preference) bool {
+		return pref.Enabled && (categoriesOff[pref.Category] || overlaps(pref.Channel, channelsOff))
+	})
 }
 
-// expandCategories replaces the opt-out of a whole category with one for each channel, which has CategoryOff. An opt-in to a whole
-// category stays, and adds the channels that it turns on.
-func expandCategories(defaults, list, wanted []Preference) []Preference {
-	for _, whole := range slices.Clone(wanted) {
-		if whole.Channel != AllChannels {
-			continue
-		}
-
-		if !whole.Enabled {
-			wanted = slices.DeleteFunc(wanted, func(pref Preference) bool { return pref.Category == whole.Category })
-		}
-
-		for i, pref := range list {
-			if pref.Category != whole.Category {
-				continue
-			}
-
-			if !whole.Enabled {
-				wanted = append(wanted, Preference{Category: pref.Category, Channel: pref.Channel, CategoryOff: true})
-				continue
-			}
-
-			channelOn := !pref.ChannelOff || slices.ContainsFunc(wanted, func(o Preference) bool {
-				return o.Category == "" && o.Enabled && covers(o.Channel, pref.Channel)
-			})
-			turnedOff := defaults[i].Enabled && !pref.Enabled
-			if turnedOff && channelOn && findPreference(wanted, pref.subject()) == nil {
-				wanted = append(wanted, Preference{Category: pref.Category, Channel: pref.Channel, Enabled: true})
-			}
-		}
-	}
-
-	return wanted
-}
-
-// restoredCategories returns an opt-in for each category that is off, and whose channels are all on after wanted.
-func restoredCategories(list, wanted []Preference) []Preference {
-	enabledAfter := func(pref Preference) bool {
-		if change := findPreference(wanted, pref.subject()); change != nil {
-			return change.Enabled
-		}
-		return pref.Enabled
-	}
-
+// restoredCategories returns an opt-in for each category that the user has turned off, and whose last channel wanted turns on.
+// That reverses turnOffEmptied. It must withdraw no other opt-out, such as one of a channel that is not declared.
+func (c *Client) restoredCategories(defaults, wanted []Preference, after consent.Choices, contacts []contactSuppressions) []Preference {
 	var restored []Preference
 	for _, pref := range wanted {
-		listed := findPreference(list, pref.subject())
-		if !pref.Enabled || listed == nil || !listed.CategoryOff {
-			continue
-		}
-
-		staysOff := slices.ContainsFunc(list, func(o Preference) bool {
-			return o.Category == pref.Category && !enabledAfter(o)
-		})
-		if staysOff {
-			continue
-		}
-
+		off := after.Find(pref.Category, consent.AllChannels)
 		whole := Preference{Category: pref.Category, Channel: AllChannels, Enabled: true}
-		if !slices.Contains(wanted, whole) && !slices.Contains(restored, whole) {
+		if !pref.Enabled || off.State != consent.Off || !off.At.After(consent.SignUpOptOutAt) || slices.Contains(restored, whole) {
+			continue
+		}
+
+		isOff := func(o Preference) bool {
+			return o.Category == pref.Category && !after.Allows(o.Category, string(o.Channel), o.Enabled)
+		}
+		others := after.Without(func(ch consent.Choice) bool { return ch == off }).About(pref.Category)
+		if !slices.ContainsFunc(defaults, isOff) && others.OptOuts(consent.AllChannels) == nil && !c.keepsEntry(&whole, wanted, contacts) {
 			restored = append(restored, whole)
 		}
 	}
-
 	return restored
-}
-
-const (
-	storePreferencesSQL = `
-insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at, category_off_at, category_off_source)
-select $1::text, $2::uuid, x.category, x.channel, x.enabled::boolean, x.now, $3::text, x.now,
-       case when x.whole::boolean then x.now end, case when x.whole::boolean then $3::text end
-  from (select unnest($4::text[]) as category, unnest($5::text[]) as channel, unnest($6::text[]) as enabled, unnest($7::text[]) as whole,
-               statement_timestamp() as now offset 0) x
-on conflict (tenant, ref, category, channel) do update
-   set enabled = excluded.enabled, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
-       ` + keepCategoryOffSQL + `
-returning 1`
-
-	keepCategoryOffSQL = `category_off_at = coalesce(excluded.category_off_at, p.category_off_at),
-       category_off_source = coalesce(excluded.category_off_source, p.category_off_source)`
-
-	// A replay leaves an opt-out that is newer than $4.
-	turnCategoryOnSQL = `
-update @user_preferences p set category_off_at = null, category_off_source = null
- where p.tenant = $1 and p.ref = $2::uuid and p.category = $3
-   and (p.category_off_at < $4::text::timestamptz) is true
-returning true`
-
-	// A stored "on" would be the latest choice for every category, and so would reverse their opt-outs. The row becomes a reset that
-	// is dated 1970 instead. That affects no notice. It has no source_at, so it outranks every sign-up; see choice.outranks.
-	turnChannelOnSQL = `
-update @user_preferences p set enabled = true, changed_at = 'epoch', reset_at = 'epoch', source = null, source_at = null
- where p.tenant = $1 and p.ref = $2::uuid and p.category = '' and starts_with(p.channel || '.', $3::text || '.')`
-)
-
-func (c *Client) storePreferences(ctx context.Context, q store.Querier, ref uuid.UUID, source string, wanted []Preference) error {
-	var rows columns
-	var turnedOn []string
-	for _, pref := range wanted {
-		category := strings.ToLower(pref.Category)
-		switch {
-		case pref.Channel == AllChannels:
-			turnedOn = append(turnedOn, category)
-		case pref.Category == "" && pref.Enabled:
-			if err := c.execLater(ctx, q, turnChannelOnSQL, c.tenant, ref, string(pref.Channel)); err != nil {
-				return err
-			}
-		default:
-			rows.add(category, string(pref.Channel), strconv.FormatBool(pref.Enabled), strconv.FormatBool(pref.CategoryOff))
-		}
-	}
-
-	if rows != nil {
-		if err := c.execLater(ctx, q, storePreferencesSQL, rows.args(c.tenant, ref, source)...); err != nil {
-			return err
-		}
-	}
-
-	for _, name := range turnedOn {
-		if err := c.execLater(ctx, q, turnCategoryOnSQL, c.tenant, ref, name, "infinity"); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/consent"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -24,21 +26,6 @@ func (c *Client) lockChoices(ctx context.Context, q store.Querier, refs ...strin
 		names[i] = c.choicesLockName(ref)
 	}
 	return c.exec(ctx, q, lockChoicesSQL, names)
-}
-
-// lockImportedOptOuts calls lockChoices for each user refs[i] whose rows[i] has an opt-out.
-func (c *Client) lockImportedOptOuts(ctx context.Context, q store.Querier, rows []*userRow, refs []string) error {
-	var optingOut []string
-	for i, row := range rows {
-		if slices.ContainsFunc(row.choices, func(pref Preference) bool { return !pref.Enabled }) {
-			optingOut = append(optingOut, refs[i])
-		}
-	}
-
-	if optingOut == nil {
-		return nil
-	}
-	return c.lockChoices(ctx, q, optingOut...)
 }
 
 func (c *Client) choicesLockName(ref string) string {
@@ -106,30 +93,26 @@ func isTicked(list []Preference, s subject) bool {
 }
 
 // optedOutAt returns the time of the latest opt-out that concerns a checkbox, or zero.
-func (stored consent) optedOutAt(tenant string, s subject) time.Time {
+func (stored storedConsent) optedOutAt(tenant string, s subject) time.Time {
 	category := strings.TrimPrefix(s.category, AllCategories)
 
 	var latest time.Time
 	for _, ch := range stored.chosen {
-		inCategory := ch.category == "" || strings.EqualFold(ch.category, category)
-		onChannel := ch.channel == AllChannels || covers(ch.channel, s.channel) || covers(s.channel, ch.channel)
-		if inCategory && onChannel && !ch.enabled && !ch.reset && ch.at.After(latest) {
-			latest = ch.at
+		inCategory := ch.Category == "" || strings.EqualFold(ch.Category, category)
+		onChannel := consent.Narrower(ch.Channel, string(s.channel)) != ""
+		if inCategory && onChannel && ch.State == consent.Off && ch.At.After(latest) {
+			latest = ch.At
 		}
 	}
 
 	for _, contact := range stored.contacts {
-		if !covers(s.channel, contact.channel) {
-			continue
-		}
-
-		var job store.Claimed
-		job.Tenant = tenant
-		job.Channel = string(contact.channel)
-		job.Category = category
-
 		for _, entry := range contact.entries {
-			if suppression.Blocks(&entry, &job, false) && entry.ChosenAt().After(latest) {
+			var job store.Claimed
+			job.Tenant = tenant
+			job.Channel = consent.Narrower(entry.Channel, string(contact.channel))
+			job.Category = category
+
+			if covers(s.channel, notifyq.Channel(job.Channel)) && suppression.Blocks(&entry, &job, false) && entry.ChosenAt().After(latest) {
 				latest = entry.ChosenAt()
 			}
 		}
@@ -138,11 +121,11 @@ func (stored consent) optedOutAt(tenant string, s subject) time.Time {
 }
 
 // latestOptOut is like optedOutAt for all checkboxes. It is after 1970 even without an opt-out, because zero turns checks off.
-func (stored consent) latestOptOut() time.Time {
+func (stored storedConsent) latestOptOut() time.Time {
 	latest := time.UnixMicro(1)
 	for _, ch := range stored.chosen {
-		if !ch.enabled && ch.at.After(latest) {
-			latest = ch.at
+		if ch.State == consent.Off && ch.At.After(latest) {
+			latest = ch.At
 		}
 	}
 

@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/consent"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
@@ -66,18 +67,19 @@ func addEntries(contacts []contactSuppressions, ref uuid.UUID, entries map[strin
 }
 
 // removedByOptIn reports whether opting in to a category on a channel removes entry. The name is empty for a whole channel. An entry
-// of a parent channel stays. So does one for all categories, unless it was a user's own choice, which becomes a preference again.
+// of a parent channel stays. So does one for more categories, unless it was a user's own choice, which becomes a preference again.
 func (c *Client) removedByOptIn(entry *store.Suppression, name string, channel notifyq.Channel) bool {
-	if !covers(channel, notifyq.Channel(entry.Channel)) {
-		return false
-	}
 	if entry.Reason != notifyqtype.SuppressionUnsubscribe || entry.AllTenants || entry.Tenant != c.tenant {
 		return false
 	}
-	if entry.Category == "" {
-		return entry.Source == store.FromPreference
+
+	sameCategory := strings.EqualFold(entry.Category, name)
+	if channel == AllChannels {
+		return sameCategory
 	}
-	return strings.EqualFold(entry.Category, name)
+
+	wasChoice := entry.Category == "" && entry.Source == store.FromPreference
+	return covers(channel, notifyq.Channel(entry.Channel)) && (sameCategory || wasChoice)
 }
 
 // applySuppressions changes pref if every current contact on its channel is suppressed.
@@ -103,9 +105,7 @@ func (c *Client) applySuppressions(pref *Preference, contacts []contactSuppressi
 			reachable = false
 			if entry.Reason == notifyqtype.SuppressionUnsubscribe {
 				result.Enabled = false
-			}
-			if c.removedByOptIn(&entry, "", pref.Channel) {
-				result.ChannelOff = true
+				result.ChannelOff = result.ChannelOff || entry.Category == ""
 			}
 			if !c.removedByOptIn(&entry, pref.Category, pref.Channel) {
 				result.Blocked = entry.Reason
@@ -126,10 +126,25 @@ func (c *Client) liftsSuppression(pref *Preference, contact *contactSuppressions
 		return false
 	}
 
-	return pref.Enabled &&
-		covers(pref.Channel, contact.channel) &&
-		entry.CoversChannel(string(contact.channel)) &&
-		c.removedByOptIn(entry, pref.Category, pref.Channel)
+	concernsContact := consent.Narrower(entry.Channel, string(contact.channel)) != ""
+	return pref.Enabled && concernsContact && c.removedByOptIn(entry, pref.Category, pref.Channel)
+}
+
+// isLifted reports whether one of wanted removes an entry of contact.
+func (c *Client) isLifted(wanted []Preference, contact *contactSuppressions, entry *store.Suppression) bool {
+	return slices.ContainsFunc(wanted, func(pref Preference) bool { return c.liftsSuppression(&pref, contact, entry) })
+}
+
+// keepsEntry reports whether wanted leaves an entry that pref would remove.
+func (c *Client) keepsEntry(pref *Preference, wanted []Preference, contacts []contactSuppressions) bool {
+	for _, contact := range contacts {
+		for _, entry := range contact.entries {
+			if c.liftsSuppression(pref, &contact, &entry) && !c.isLifted(wanted, &contact, &entry) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // shareOptOuts turns the entries that wanted will remove into preferences of their addresses' users, because any of them may have
@@ -138,7 +153,7 @@ func (c *Client) shareOptOuts(ctx context.Context, q store.Querier, wanted []Pre
 	var ids []uuid.UUID
 	for _, contact := range contacts {
 		for _, entry := range contact.entries {
-			if slices.ContainsFunc(wanted, func(pref Preference) bool { return c.liftsSuppression(&pref, &contact, &entry) }) {
+			if c.isLifted(wanted, &contact, &entry) {
 				ids = append(ids, entry.ID)
 			}
 		}
@@ -158,29 +173,46 @@ func addOthers(contacts []contactSuppressions, ref uuid.UUID, derived []store.Su
 	}
 }
 
-// wasEnabled returns the previous state of what pref is about.
+// wasEnabled returns the previous state of what pref is about. A whole category was on if one of its channels was.
 func wasEnabled(before []Preference, pref *Preference) bool {
-	if pref.Category != "" {
-		return findPreference(before, pref.subject()).Enabled
+	switch {
+	case pref.Category == "":
+		return !slices.ContainsFunc(before, func(b Preference) bool { return b.ChannelOff && covers(pref.Channel, b.Channel) })
+	case pref.Channel == AllChannels:
+		return slices.ContainsFunc(before, func(b Preference) bool { return b.Enabled && b.Category == pref.Category })
 	}
-	return !slices.ContainsFunc(before, func(b Preference) bool { return b.ChannelOff && covers(pref.Channel, b.Channel) })
+	return findPreference(before, pref.subject()).Enabled
+}
+
+// changesContact reports whether pref changes a listed preference on a contact's channel. old and after are the user's choices.
+func changesContact(before []Preference, old, after consent.Choices, pref *Preference, channel notifyq.Channel) bool {
+	if pref.Channel != AllChannels {
+		return covers(pref.Channel, channel) && wasEnabled(before, pref) != pref.Enabled
+	}
+
+	listed := findPreference(before, subject{category: pref.Category, channel: channel})
+	if listed == nil {
+		return false
+	}
+	if !pref.Enabled {
+		return listed.Enabled
+	}
+
+	isOff := func(all consent.Choices) bool {
+		return !all.About(pref.Category).Allows(pref.Category, string(channel), true)
+	}
+	return isOff(old) && !isOff(after)
 }
 
 // updateSuppressions removes the entries that opt-ins reverse, and writes one event for each address and change. There is none
 // while another user's opt-out keeps the address unsubscribed.
-func (c *Client) updateSuppressions(ctx context.Context, q store.Querier, before, wanted []Preference, stored *consent) error {
+func (c *Client) updateSuppressions(
+	ctx context.Context, q store.Querier, before, wanted []Preference, stored *storedConsent, after consent.Choices,
+) error {
 	var added, removed []store.Suppression
 	for _, pref := range wanted {
-		if pref.Channel == AllChannels { // its channels have their own entries
-			continue
-		}
-
-		changed := wasEnabled(before, &pref) != pref.Enabled
 		for _, contact := range stored.contacts {
-			if !covers(pref.Channel, contact.channel) {
-				continue
-			}
-
+			changed := changesContact(before, stored.chosen, after, &pref, contact.channel)
 			announce, err := c.updateContactSuppressions(ctx, q, &pref, &contact, changed)
 			if err != nil {
 				return err
@@ -238,14 +270,10 @@ func (c *Client) updateContactSuppressions(
 	}
 
 	for _, entry := range contact.entries {
-		if !entry.CoversChannel(string(contact.channel)) || entry.Reason != notifyqtype.SuppressionUnsubscribe {
-			continue
-		}
-
 		sameCategory := strings.EqualFold(entry.Category, pref.Category)
 		if !c.liftsSuppression(pref, contact, &entry) {
-			inTenant := entry.AllTenants || entry.Tenant == c.tenant
-			if inTenant && (entry.Category == "" || sameCategory) {
+			applies := entry.CoversChannel(string(contact.channel)) && (entry.AllTenants || entry.Tenant == c.tenant)
+			if applies && entry.Reason == notifyqtype.SuppressionUnsubscribe && (entry.Category == "" || sameCategory) {
 				announce = false // the address is still unsubscribed
 			}
 			continue

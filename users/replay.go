@@ -3,8 +3,6 @@ package users
 import (
 	"context"
 	"encoding/hex"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -29,62 +27,6 @@ func (c *Client) restoreEvent(secret *store.Secret, topic, id, ref string) journ
 	}
 }
 
-// writePreferenceEvents must precede the change, so that a replay finds a stored choice newer than its own event.
-func (c *Client) writePreferenceEvents(
-	ctx context.Context,
-	q store.Querier,
-	id string,
-	ref uuid.UUID,
-	list, wanted []Preference,
-) error {
-	return c.store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
-		var events []journal.Event
-		for i, pref := range wanted {
-			event := c.restoreEvent(secret, notifyqtype.TopicPreferenceChanged, id, ref.String())
-			event.Category = strings.ToLower(pref.Category)
-			event.Channel = string(pref.Channel)
-			event.Enabled = pref.Enabled
-			if pref.Channel == AllChannels {
-				first := slices.IndexFunc(list, func(o Preference) bool { return o.Category == pref.Category })
-				event.WholeCategory = true
-				event.Removed = true
-				event.Channel = string(list[first].Channel)
-			}
-
-			events = append(events, event)
-
-			// A category's opt-out has its own event, which a later choice about the channel does not replace.
-			firstOfCategory := i == 0 || wanted[i-1].Category != pref.Category
-			if pref.CategoryOff && firstOfCategory {
-				event.WholeCategory = true
-				events = append(events, event)
-			}
-		}
-
-		return events
-	})
-}
-
-const (
-	replayChoiceSQL = `
-insert into @user_preferences as p (tenant, ref, category, channel, changed_at, enabled, source, source_at)
-values ($1, $2::uuid, $3, $4, $5::text::timestamptz, $6, 'import', $5::text::timestamptz)
-on conflict (tenant, ref, category, channel) do update
-   set enabled = excluded.enabled, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at
- where p.changed_at < excluded.changed_at
-returning true`
-
-	// The channel's own event decides about the rest of an existing row.
-	replayCategoryOffSQL = `
-insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, category_off_at, category_off_source)
-values ($1, $2::uuid, $3, $4, false, $5::text::timestamptz, $5::text::timestamptz, 'import')
-on conflict (tenant, ref, category, channel) do update set ` + keepCategoryOffSQL + `
- where p.category_off_at is null or p.category_off_at < excluded.category_off_at
-returning true`
-
-	replayChannelOnSQL = turnChannelOnSQL + ` and p.changed_at < $4::text::timestamptz returning true`
-)
-
 // forReplay returns a tenant's client that repeats an event from the given time.
 func (d directory) forReplay(tenant string, at time.Time) *Client {
 	c := d.ForTenant(tenant)
@@ -101,30 +43,25 @@ func (d directory) ReplayPreference(ctx context.Context, id string, event *journ
 		return c.replayTiming(ctx, id, event)
 	}
 
-	at := event.At.Format(time.RFC3339Nano)
+	choice := store.ReplayedChoice(event)
+	choice.Source = fromImport
+
 	err = c.atomically(ctx, "replay", func(q store.Querier) error {
 		ref, err := c.lockUser(ctx, q, id)
 		if err != nil {
 			return err
 		}
 
-		run := func(sql string, args ...any) error {
-			return c.queryRow(ctx, q, sql, append([]any{c.tenant, ref}, args...)...).Scan(&changed)
-		}
-
-		switch {
-		case event.WholeCategory && event.Removed:
-			return run(turnCategoryOnSQL, event.Category, at)
-		case event.WholeCategory:
-			return run(replayCategoryOffSQL, event.Category, event.Channel, at)
-		case event.Removed:
-			changed, err = c.store.ResetPreference(ctx, q, c.tenant, ref, event.Category, event.Channel, event.At)
+		chosen, err := c.loadChoices(ctx, q, ref)
+		if err != nil {
 			return err
-		case event.Enabled && event.Category == "":
-			return run(replayChannelOnSQL, event.Channel, at)
 		}
 
-		return run(replayChoiceSQL, event.Category, event.Channel, at, event.Enabled)
+		changed = chosen[ref].Accepts(choice)
+		if !changed {
+			return nil
+		}
+		return c.store.StoreChoices(ctx, q, []store.NewChoice{{Choice: choice, Ref: ref}})
 	})
 
 	return changed, err

@@ -40,6 +40,7 @@ type application struct {
 	request     *store.NoticeRequest
 	erased      []string // from requestOptions
 	usersStored bool
+	optOutsKept bool
 	usersErr    error // some of its users are invalid, or above the cap
 	hasJobs     bool
 	err         error
@@ -54,7 +55,7 @@ func (a *application) run(ctx context.Context, tx *store.Unit) error {
 	}
 
 	if a.request.NewUsers != nil {
-		if err := a.storeNewUsers(ctx); err != nil {
+		if err := a.storeNewUsers(ctx, tx); err != nil {
 			return err
 		}
 	}

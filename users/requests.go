@@ -178,6 +178,7 @@ func (l *requestLoop) applyNext(ctx context.Context) (found bool, err error) {
 
 		result = l.resultOf(r, applied.err)
 		result.UsersStored = applied.usersStored
+		result.OptOutsKept = applied.optOutsKept
 		return result
 	})
 	if request == nil || ctx.Err() != nil {

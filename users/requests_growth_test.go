@@ -146,11 +146,11 @@ select gen_random_uuid(), now(), now(), 2, false, 'acme', i, 'news', 'news', '{}
 	}
 	pages := func() int {
 		return s.pagesRead("@notice_requests", func(c *Client) {
-			const sql = `select f.of_tenant, f.ids, f.requests::text[] from @find_opting_out_users($1::text[], $2::text[]) f`
-			var ids []string
+			const sql = `select array(select @find_unread_opt_outs($1::text[], $2::text[]))`
+			var positions []int
 			row := c.tx.QueryRow(s.ctx, c.qualify(sql), []string{"acme", "acme"}, []string{"info@1.example", "info@example.com"})
-			require.NoError(t, row.Scan(nil, &ids, nil))
-			require.Equal(t, []string{"1"}, ids)
+			require.NoError(t, row.Scan(&positions))
+			require.Equal(t, []int{1}, positions)
 		})
 	}
 

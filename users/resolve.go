@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/consent"
 	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/presend"
@@ -194,7 +195,7 @@ func hasMembers(value []byte) bool {
 
 // The address is null if the user still has the job's recipient, and otherwise where the job may move. A job moves only to an
 // address, and only from one. If its recipient is no longer on record, any device on the channel means that it was a device.
-// The last column is false for most users, and spares them choicesSQL. Only the first target of a category asks for its
+// The last column is false for most users, and spares them loadChoices. Only the first target of a category asks for its
 // definition, so an unknown user has a row too.
 const resolutionSQL = `
        t.n, u.ref, u.secret, u.erasing is true, coalesce(u.time_zone, ''),
@@ -256,7 +257,7 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 			}
 		}
 
-		var chosen map[uuid.UUID]choices
+		var chosen map[uuid.UUID]consent.Choices
 		if len(refs) > 0 {
 			chosen, err = c.loadChoices(ctx, q, slices.Collect(maps.Keys(refs))...)
 			if err != nil {
@@ -266,9 +267,9 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 
 		for i, target := range targets {
 			category := categories[target.Category]
-			all := chosen[found[i].ref].withWaiting(found[i].waiting, target.Category, category)
-			applying := all.without(suppression.Exemption{LoginCode: target.LoginCode})
-			allowed := target.Essential || applying.allow(target.Category, category.viaFor(target.Channel), target.Channel)
+			all := withWaiting(chosen[found[i].ref], found[i].waiting, target.Category, category)
+			applying := suppression.Exemption{LoginCode: target.LoginCode}.Applying(all)
+			allowed := target.Essential || category.allows(applying, target.Category, target.Channel)
 			c.applyResolution(target, &found[i], allowed)
 		}
 

@@ -4,8 +4,8 @@ package users
 // can validate and store her. So whoever misses a user first stores her from the requests, and then reads again.
 //
 //   - A call that finds its users pays nothing. A miss costs one round trip, to the SQL function find_sign_ups.
-//   - The first valid entry creates her. Every entry adds its preferences, unless she has chosen otherwise.
-//   - A user who is invalid, or above her tenant's cap, stays unknown.
+//   - The first valid entry creates her. Every entry adds its preferences as starting values.
+//   - A user who is invalid, or above her tenant's cap, stays unknown. A worker then keeps her opt-outs as hashes.
 //   - Requests are locked before users, as in an erasure. A call that has locked users rolls back before it stores sign-ups.
 //
 // This file decides when sign-ups are stored, and signup_store.go stores them. signup_waiting.go applies a stored user's opt-outs

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -44,11 +45,11 @@ func (c addressCase) asLoginCode() addressCase {
 	return c
 }
 
-// checkBeforeAndAfter sends the jobs while the requests wait, and again once a worker has applied them. Each job is sent alone,
-// so that no other job's lookup finds its opt-out.
+// checkBeforeAndAfter schedules the jobs while the requests wait, and again once a worker has applied them. Each job is tried
+// alone, so that no other job's lookup finds its opt-out. Only a login code may overtake a waiting opt-out.
 func (a *app) checkBeforeAndAfter(cases ...addressCase) {
 	a.t.Helper()
-	check := func(stage string) {
+	try := func(stage string) (ids []uuid.UUID) {
 		for i, c := range cases {
 			c.IdempotencyKey = fmt.Sprint(stage, i)
 			c.Channel = cmp.Or(c.Channel, email)
@@ -58,17 +59,28 @@ func (a *app) checkBeforeAndAfter(cases ...addressCase) {
 			require.NoError(a.t, err)
 
 			a.run(0)
-			want := notifyq.StatusSent
-			if c.stopped {
-				want = notifyq.StatusCancelled
-			}
-			assert.Equal(a.t, want, a.job(job.ID).Status, "%s: %s by %s to %s", stage, c.Category, c.Channel, c.Recipient)
+			ids = append(ids, job.ID)
 		}
+		return ids
 	}
 
-	a.withoutRequests(func() { check("waiting") })
+	var early []uuid.UUID
+	a.withoutRequests(func() { early = try("waiting") })
 	a.run(0)
-	check("applied")
+	late := try("applied")
+
+	for i, c := range cases {
+		want := notifyq.StatusSent
+		if c.stopped {
+			want = notifyq.StatusCancelled
+		}
+		assert.Equal(a.t, want, a.job(late[i]).Status, "applied: %s by %s to %s", c.Category, c.Channel, c.Recipient)
+
+		if c.Sensitive {
+			want = notifyq.StatusSent
+		}
+		assert.Equal(a.t, want, a.job(early[i]).Status, "waiting: %s by %s to %s", c.Category, c.Channel, c.Recipient)
+	}
 }
 
 func TestWaitingOptOutStopsJobsToAStoredUsersAddresses(t *testing.T) {
@@ -149,15 +161,54 @@ func TestWaitingOptOutSparesWhatAStoredOneSpares(t *testing.T) {
 	)
 }
 
-func TestOptOutOfARefusedSignUpWaitsWithAValidOne(t *testing.T) {
+func TestOptOutOfAnUnstoredSignUpStopsJobsToItsAddress(t *testing.T) {
+	t.Parallel()
+	for name, zone := range map[string]string{"invalid": "Mars", "above the cap": "UTC"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			root := newApp(t, users.Via{Channel: email})
+			a := root.tenant("acme")
+			a.put(person("bob", home))
+			a.capUsers(root, 1)
+
+			a.signUp(inAcme, newUsers(`{"id": "ann", "timeZone": "`+zone+`", "preferences": [`+noNews+`]}`))
+			a.run(0)
+			a.signUp(inAcme, newUsers(`{"id": "ann", "timeZone": "`+zone+`", "addresses": {"EMAIL": "`+home+`"}}`))
+			a.checkBeforeAndAfter(jobTo(home, true), jobTo(home, false).about("offers"))
+			require.Equal(t, []string{"bob"}, a.reached(home, "bob"))
+
+			_, err := a.queue.Suppressions().Remove(t.Context(), notifyq.SuppressionFilter{Address: home, Reason: notifyq.SuppressionUnsubscribe}, op)
+			require.NoError(t, err)
+			a.run(time.Hour)
+			require.Equal(t, []string{"address"}, a.reached(home), "another attempt stores nothing again")
+		})
+	}
+}
+
+func (a *app) capUsers(root *app, n int64) {
+	a.t.Helper()
+	require.NoError(a.t, root.queue.Limits().Set(a.t.Context(), "acme", notifyq.TenantLimits{Caps: notifyq.Caps{Users: n}}, op))
+}
+
+func TestOnlyJobsThatASignUpMayStopWaitForIt(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
-	a.signUp(newUsers(`{"id": "ann", "timeZone": "Mars", "addresses": {"EMAIL": "` + home + `"}, "preferences": [` + noNews + `]}`))
-	a.run(0)
-	require.Equal(t, []string{"address"}, a.reached(home), "she stays unknown")
+	require.NoError(t, a.queue.Policies().Set(t.Context(), "receipts", notifyq.Policy{Essential: true}, op))
+	a.signUp(newUsers(entry("ann", home, noMail)))
+	a.signUp(newUsers(entry("eve", "eve@example.com")))
 
-	a.signUp(newUsers(entry("ann", home)))
-	a.checkBeforeAndAfter(jobTo(home, true))
+	a.withoutRequests(func() {
+		a.mailTo("news", "eve@example.com", `{"text": "news"}`)
+		a.mailTo("news", "other@example.com", `{"text": "news"}`)
+		a.mailTo("receipts", home, `{"text": "receipt"}`)
+		job, err := a.queue.Schedule(t.Context(), notifyq.Notification{IdempotencyKey: "k", Channel: email, Recipient: home, Payload: []byte(`{}`)})
+		require.NoError(t, err)
+		require.Equal(t, []string{"eve@example.com news", home + " receipt", "other@example.com news"}, a.run(0))
+
+		explained, err := a.queue.Explain(t.Context(), job.ID)
+		require.NoError(t, err)
+		require.Contains(t, fmt.Sprint(explained), "may have an opt-out for the job's address")
+	})
 }
 
 func TestWaitingOptOutDropsACopyButSparesAnotherUserOfTheAddress(t *testing.T) {
@@ -170,14 +221,16 @@ func TestWaitingOptOutDropsACopyButSparesAnotherUserOfTheAddress(t *testing.T) {
 		require.Equal(t, []string{"bea"}, a.reached(home, "bea"))
 
 		a.mailTo("news", "cem@example.com", `{"subject": "s", "text": "t", "cc": ["`+home+`", "dan@example.com"]}`)
-		require.Len(t, a.run(0), 1)
-		payload := string(a.provider.Deliveries()[1].Payload)
-		require.NotContains(t, payload, home)
-		require.Contains(t, payload, "dan@example.com")
+		require.Empty(t, a.run(0))
 	})
+
+	require.Len(t, a.run(0), 1)
+	payload := string(a.provider.Deliveries()[1].Payload)
+	require.NotContains(t, payload, home)
+	require.Contains(t, payload, "dan@example.com")
 }
 
-func TestWorkerWithoutUsersAppliesAWaitingOptOut(t *testing.T) {
+func TestWorkerWithoutUsersWaitsForAnOptOut(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	a.worker = notifyq.WorkerConfig{Schema: a.db.Schema, Providers: a.worker.Providers}
@@ -250,48 +303,41 @@ func TestWaitingOptOutStopsOnlyTheAddressesOfTheFirstValidSignUp(t *testing.T) {
 		jobTo("bea1@example.com", false),
 		jobTo("bea2@example.com", true),
 		jobTo("cem2@example.com", true),
-		jobTo("dan1@example.com", false),
+		jobTo("dan1@example.com", true), // a worker had left her unstored
 		jobTo("dan2@example.com", true),
 	)
 }
 
 func TestFailedLookupOfSignUpsDelaysOnlyJobsThatItCouldStop(t *testing.T) {
 	t.Parallel()
-	for name, fault := range map[string]string{"error": "raise query_canceled", "slow": "perform pg_sleep(60)"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			a := newApp(t, users.Via{Channel: email})
-			a.tenant("acme").put(person("bea", "bea@example.com"))
-			a.signUp(inAcme, newUsers(entry("ann", home, noNews)))
-			a.sql(`update @@notice_requests set postponed = true, next_attempt_at = 'infinity'`)
-			a.sql(`create or replace function @@address_keys(tenant text, addresses jsonb) returns text[]
-				language plpgsql immutable as $$ begin ` + fault + `; end $$`)
+	a := newApp(t, users.Via{Channel: email})
+	a.put(person("bea", "bea@example.com"))
+	a.signUp(newUsers(entry("ann", home, noNews)))
+	a.sql(`update @@notice_requests set postponed = true, next_attempt_at = 'infinity'`)
+	a.sql(`drop function @@find_unread_opt_outs`)
 
-			schedule := func(tenant string, c addressCase) notifyq.Scheduled {
-				c.IdempotencyKey = c.Recipient
-				c.Channel = email
-				c.Category = "news"
-				c.Payload = []byte(`{"subject": "s", "text": "t"}`)
-				job, err := a.queue.ForTenant(tenant).Schedule(t.Context(), c.Notification)
-				require.NoError(t, err)
-				return job
-			}
-			held := schedule("acme", jobTo(home, true))
-			schedule("acme", jobTo("code@example.com", false).asLoginCode())
-			schedule("acme", addressCase{Notification: notifyq.Notification{Recipient: "bea@example.com", User: "bea"}})
-			schedule("globex", jobTo("other@example.com", false))
-
-			_, stop := a.withWorker(a.templates).start(10 * time.Millisecond)
-			require.Eventually(t, func() bool { return len(a.provider.Deliveries()) >= 3 }, patience, 5*time.Millisecond)
-			stop()
-
-			require.Len(t, a.provider.Deliveries(), 3)
-			require.Equal(t, notifyq.StatusPending, a.job(held.ID).Status)
-		})
+	schedule := func(c addressCase) notifyq.Scheduled {
+		c.IdempotencyKey = c.Recipient
+		c.Channel = email
+		c.Category = "news"
+		c.Payload = []byte(`{"subject": "s", "text": "t"}`)
+		job, err := a.queue.Schedule(t.Context(), c.Notification)
+		require.NoError(t, err)
+		return job
 	}
+	held := schedule(jobTo(home, true))
+	schedule(jobTo("code@example.com", false).asLoginCode())
+	schedule(addressCase{Notification: notifyq.Notification{Recipient: "bea@example.com", User: "bea"}})
+
+	_, stop := a.withWorker(a.templates).start(10 * time.Millisecond)
+	require.Eventually(t, func() bool { return len(a.provider.Deliveries()) >= 2 }, patience, 5*time.Millisecond)
+	stop()
+
+	require.Len(t, a.provider.Deliveries(), 2)
+	require.Equal(t, notifyq.StatusPending, a.job(held.ID).Status)
 }
 
-func TestEndedSignUpsCauseNoLookup(t *testing.T) {
+func TestSignUpsThatAWorkerHasReadCauseNoLookup(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email})
 	s := store.New(a.db.Schema, store.Guards{})
@@ -301,11 +347,14 @@ func TestEndedSignUpsCauseNoLookup(t *testing.T) {
 		return rules.Has(store.RuleSignUpOptOuts)
 	}
 
+	a.tenant("acme").put(person("old"))
+	a.capUsers(a, 1)
 	a.signUp(newUsers(entry("ann", "ann@", noNews)))
+	a.signUp(inAcme, newUsers(entry("bea", home, noNews), entry("cem", "cem@example.com")))
 	require.True(t, looksUp())
 
 	a.run(0)
-	require.Len(t, a.requests(), 1)
+	require.Len(t, a.requests(), 2)
 	require.False(t, looksUp())
 }
 
@@ -318,22 +367,4 @@ func TestAddressKeyReadsOnlyTheEndOfALongAddress(t *testing.T) {
 	row := a.pool.QueryRow(t.Context(), "select "+a.db.Schema+".address_keys('acme', jsonb_build_array($1::text))", address)
 	require.NoError(t, row.Scan(&keys))
 	require.Equal(t, []string{"acme examplecom"}, keys)
-}
-
-func TestLookupOfSignUpsCallsNoFunctionForAPlainAddress(t *testing.T) {
-	t.Parallel()
-	a := newApp(t, users.Via{Channel: email})
-	a.signUp(newUsers(entry("ann", "Ann.Lee@example.com", noNews), entry("bea", "bea@example.com", noNews)))
-
-	// The index keeps its keys, and only the wanted address still has one.
-	a.sql(`create or replace function @@address_keys(tenant text, addresses jsonb) returns text[] language plpgsql immutable as $$
-		begin
-			assert addresses = '["ann.lee@example.com"]', addresses::text;
-			return '{" annleeexamplecom"}';
-		end $$`)
-
-	var ids []string
-	row := a.pool.QueryRow(t.Context(), "select ids from "+a.db.Schema+`.find_opting_out_users('{""}', '{ann.lee@example.com}')`)
-	require.NoError(t, row.Scan(&ids))
-	require.Equal(t, []string{"ann"}, ids)
 }

@@ -3,7 +3,6 @@ package users_test
 import (
 	"fmt"
 	"log/slog"
-	"sync"
 	"testing"
 
 	"github.com/jackc/pgx/v5/stdlib"
@@ -110,11 +109,8 @@ func TestOptInWinsARaceWithTheImportOfAWholeCategory(t *testing.T) {
 	_, err := a.In(tx).SetPreferences(t.Context(), "ann", users.Preference{Category: "news", Channel: email, Enabled: true})
 	require.NoError(t, err)
 
-	var worker sync.WaitGroup
-	worker.Go(func() { a.run(0) })
-	a.awaitLocks(1)
+	a.run(0) // the import has a row of its own, so it does not wait
 	require.NoError(t, tx.Commit(t.Context()))
-	worker.Wait()
 
 	require.Equal(t, []notifyq.Channel{email}, a.channelsOn())
 	require.False(t, a.textNumber("news"))

@@ -8,9 +8,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/operate/erase"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -34,8 +34,6 @@ type requestedPreference struct {
 type signUp struct {
 	row     *userRow     // without preferences
 	imports []Preference // after importsErr, only the valid opt-outs
-
-	writtenAt time.Time // of its request; zero from findSignUps, whose users have no choices yet
 
 	profileErr error
 	importsErr error
@@ -196,6 +194,8 @@ func (r *requestReader) findSignUps(ctx context.Context, ids []string, locking b
 type addedUsers struct {
 	rows   map[string]*userRow // each new user's first valid entry, by ID
 	capErr error               // set if some of them did not fit
+
+	unstored []string // the users who have preferences, and stay unknown
 }
 
 // addSignUps creates each user who is not stored from her first valid entry, and imports the preferences of all entries.
@@ -220,7 +220,8 @@ func (c *Client) addSignUps(ctx context.Context, signUps []*signUp) (addedUsers,
 		return addedUsers{}, err
 	}
 
-	return added, c.importSignUps(ctx, signUps)
+	added.unstored, err = c.importSignUps(ctx, signUps)
+	return added, err
 }
 
 // addUpToCap stores as many of the first rows as the tenant has room for.
@@ -250,12 +251,14 @@ func (c *Client) putOverSignUps(ctx context.Context, rows []*userRow) error {
 		if err := c.storeUsers(ctx, unit, rows, true); err != nil {
 			return err
 		}
-		return r.client.importSignUps(ctx, signUps)
+
+		_, err = r.client.importSignUps(ctx, signUps)
+		return err
 	})
 }
 
 // storeNewUsers stores the request's own sign-ups. It sets usersErr if the request must stay because of them.
-func (a *application) storeNewUsers(ctx context.Context) error {
+func (a *application) storeNewUsers(ctx context.Context, tx *store.Unit) error {
 	own, err := a.readSignUps(ctx, a.request.NewUsers)
 	if err != nil {
 		return err
@@ -263,7 +266,6 @@ func (a *application) storeNewUsers(ctx context.Context) error {
 
 	var missing []string
 	for _, s := range own {
-		s.writtenAt = a.request.CreatedAt
 		if !s.row.stored {
 			missing = append(missing, s.row.ID)
 		}
@@ -279,6 +281,15 @@ func (a *application) storeNewUsers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// A repeat would bring back the entries that an operator has removed.
+	if len(added.unstored) > 0 && !a.request.OptOutsKept {
+		selected := erase.SignUps{Tenant: &a.request.Tenant, Users: added.unstored}
+		if err := erase.KeepOptOuts(ctx, a.client.base, tx, selected); err != nil {
+			return err
+		}
+	}
+	a.optOutsKept = true
 
 	if len(a.request.ReplayedEvents) == 0 { // a restored request must meet the cap again; see fanOut.storeSignUps
 		a.triedSignUps = missing

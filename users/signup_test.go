@@ -539,15 +539,22 @@ func TestSignUpTurnsOffACategoryWhoseChannelIsOff(t *testing.T) {
 	require.Empty(t, a.channelsOn())
 }
 
-func TestUnrelatedOptInDoesNotBackdateAnOptOut(t *testing.T) {
+func TestPollingTheSuppressionListFindsTheOptOutOfASignUp(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: sms})
 	a.put(person("ann", home))
 	a.prefer("ann", sms, true)
-	a.signUp(newUsers(entry("ann", home, noNews, noMail)))
+	a.unsubscribe("last@example.com", "news")
+	since := a.listed(notifyq.SuppressionFilter{})[0].CreatedAt
+
+	a.signUp(newUsers(entry("ann", home, noNewsAtAll, noMail)))
 	a.run(0)
 
-	require.Equal(t, 2, a.count("user_preferences where not enabled and changed_at = source_at"))
+	var found []string
+	for _, e := range a.listed(notifyq.SuppressionFilter{Since: since}) {
+		found = append(found, e.Address+" "+e.Category)
+	}
+	require.ElementsMatch(t, []string{"last@example.com news", home + " news", home + " "}, found)
 }
 
 func TestQueuesOperationsKeepTheOptOutOfAWaitingSignUp(t *testing.T) {
@@ -660,7 +667,7 @@ func (a *app) removeOptOuts(address string) {
 	}))
 }
 
-func TestPutImportsAnOptInAfterTheRemovalOfAnOptOut(t *testing.T) {
+func TestRemovalOfAnOptOutOutranksAnImportedOptIn(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, OptIn: true})
 	put := func(enabled bool) {
@@ -674,14 +681,14 @@ func TestPutImportsAnOptInAfterTheRemovalOfAnOptOut(t *testing.T) {
 	require.NotContains(t, a.reached(home, "ann"), "ann")
 
 	put(true)
-	require.Contains(t, a.reached(home, "ann"), "ann")
+	require.Equal(t, []string{"address"}, a.reached(home, "ann"), "the channel has its default")
 
 	put(false)
 	put(true)
 	require.Empty(t, a.reached(home, "ann"))
 }
 
-func TestRemovalOfAnOptOutDoesNotOutrankALaterSignUp(t *testing.T) {
+func TestRemovalOfAnOptOutOutranksALaterSignUp(t *testing.T) {
 	t.Parallel()
 	for _, optOut := range []string{noNews, noMail, noNewsAtAll} {
 		a := newApp(t, users.Via{Channel: email})
@@ -692,7 +699,7 @@ func TestRemovalOfAnOptOutDoesNotOutrankALaterSignUp(t *testing.T) {
 
 		a.signUp(newUsers(entry("ann", home, optOut)))
 		a.run(0)
-		require.Empty(t, a.reached(home, "ann"), optOut)
+		require.Equal(t, []string{"address", "ann"}, a.reached(home, "ann"), optOut)
 	}
 }
 

@@ -1,18 +1,18 @@
 package users
 
 // A stored user's sign-up may have an opt-out, and requests have no order. So a notice and a delivery also read the opt-outs that
-// still wait, and decide as if a worker had imported them. They write and lock nothing for that. For a job that names only
-// an address, the suppression check reads them; see store.Store.SignUpOptOuts.
+// still wait, and decide as if a worker had imported them. They write and lock nothing for that. A job that names only an address
+// waits instead; see internal/policy/suppression.
 //
 // The opt-outs are read before the preferences. A worker that imports one in between then cannot hide it.
 
 import (
 	"encoding/json"
 	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/notifyq/notifyq/internal/base/consent"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/spelling"
 )
@@ -50,38 +50,14 @@ func (w *waitingOptOuts) Scan(src any) error {
 	return nil
 }
 
-// withWaiting returns the choices about a category as they will be after the import of optOuts. It mirrors importPreferencesSQL.
-func (all choices) withWaiting(optOuts []store.SignUpOptOut, name string, category Category) choices {
-	if len(optOuts) == 0 {
-		return all
-	}
-
-	row := &userRow{kept: all}
+// withWaiting returns the choices about a category as they will be after the import of optOuts.
+func withWaiting(chosen consent.Choices, optOuts []store.SignUpOptOut, name string, category Category) consent.Choices {
 	for _, optOut := range optOuts {
-		row.addImports(&signUp{imports: importsOf(optOut, name, category), writtenAt: optOut.WrittenAt})
-	}
-
-	// The import will be the newest choice, whatever the clocks say.
-	var newest time.Time
-	for _, ch := range all {
-		newest = latestTime(newest, ch.at)
-	}
-
-	dateOf := func(pref Preference) time.Time {
-		if optIn := all.firstOptIn(pref); !optIn.IsZero() {
-			return optIn.Add(-time.Microsecond)
-		}
-		return newest.Add(time.Microsecond)
-	}
-
-	imported := slices.Clone(all)
-	for _, pref := range row.choices {
-		imported = append(imported, choice{subject: pref.subject(), at: dateOf(pref)})
-		if pref.CategoryOff {
-			imported = imported.withCategoryOff(pref.Category, "", dateOf(pref.wholeCategory()))
+		for _, pref := range importsOf(optOut, name, category) {
+			chosen = chosen.With(pref.startingValue())
 		}
 	}
-	return imported
+	return chosen
 }
 
 // importsOf returns nothing for an opt-out that is invalid, or about another category.

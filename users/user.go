@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/google/uuid"
 
@@ -224,16 +223,13 @@ type userRow struct {
 	*User
 	field     string // prefixes the names in errors
 	addresses []contact
-	choices   []Preference // those that change something
-	kept      choices      // an opt-out among choices is dated before those of these opt-ins that it would reverse
-	removed   []string     // the names of the stored fields that it omits
+	choices   []store.NewChoice // those that change something, without their user
+	removed   []string          // the names of the stored fields that it omits
 	unchanged bool
 	err       error
 
 	stored       bool
 	hasAddresses bool // the stored user has all of its addresses
-
-	signedUpAt time.Time // of the latest sign-up that has added to choices
 }
 
 func (r *userRow) erasingError() error {
@@ -329,7 +325,7 @@ func (c *Client) checkUsers(users []User) ([]*userRow, error) {
 // One statement reads all of a user, so that it cannot combine two versions.
 const storedUsersSQL = `
 select x.n, u.erasing, u.name, u.locale, u.time_zone, ` + contactsSQL + `,
-       case when $3::boolean then ` + chosenSQL + ` end
+       case when $3::boolean then ` + store.ChoicesSQL + ` end
   from unnest($2::text[]) with ordinality x (id, n)
  cross join lateral (select * from @users u where u.tenant = $1 and u.id = x.id offset 0) u`
 
@@ -355,9 +351,11 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 	}
 
 	ids := make([]string, len(rows))
+	checked := make([][]Preference, len(rows))
 	for i, row := range rows {
 		ids[i] = row.ID
-		row.choices, row.err = checkImports(row.field, declared, row.Preferences)
+		checked[i], row.err = checkImports(row.field, declared, row.Preferences)
+		row.choices = putChoices(checked[i], nil)
 	}
 
 	var position int
@@ -372,7 +370,7 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 			row.err = row.erasingError()
 		}
 
-		row.choices = slices.DeleteFunc(row.choices, parseChoices(chosen).unchangedBy)
+		row.choices = putChoices(checked[position-1], store.ParseChoices(chosen))
 		stored := slices.DeleteFunc(parseContacts(contacts), func(k contact) bool { return k.device })
 		row.err = cmp.Or(row.err, row.checkOmission(stored))
 		row.stored = true
@@ -435,7 +433,7 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 	if err := c.setAddresses(ctx, q, rows, refs, newRefs); err != nil {
 		return err
 	}
-	if err := c.importPreferences(ctx, q, rows, refs, true); err != nil {
+	if err := c.importPreferences(ctx, q, rows, refs); err != nil {
 		return err
 	}
 

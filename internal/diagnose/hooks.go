@@ -53,11 +53,12 @@ func (s *jobState) hookCode() notifyqtype.CauseCode {
 }
 
 func (s *jobState) waitsForUser() bool {
-	return s.Job.WaitsFor == store.WaitsForResolve || s.Job.WaitsFor == store.WaitsForSignUp
+	return slices.Contains([]string{store.WaitsForResolve, store.WaitsForSignUp, store.WaitsForOptOut}, s.Job.WaitsFor)
 }
 
 var (
 	checkSignUp  = Advice{Do: "Raise the tenant's cap on users, or end the open transaction that has locked her."}
+	checkOptOut  = Advice{Do: "Run a worker that has users and a provider. Health reports notices_waiting if it cannot apply the request."}
 	checkResolve = Advice{Do: "Look for worker.resolve_failed and job.resolve_invalid in the workers' logs."}
 	checkPrepare = Advice{Do: "Give every worker of the channel the same templates. Look for job.unrendered in their logs."}
 )
@@ -90,6 +91,9 @@ func (s *jobState) describeHook(failure string, advice Advice) notifyqtype.Cause
 func describeUnresolved(state *jobState) notifyqtype.Cause {
 	if state.Job.WaitsFor == store.WaitsForSignUp {
 		return state.describeHook("The job's user has signed up with notify_json, but could not be stored yet.", checkSignUp)
+	}
+	if state.Job.WaitsFor == store.WaitsForOptOut {
+		return state.describeHook("A request of notify_json may have an opt-out for the job's address, and no worker has read it yet.", checkOptOut)
 	}
 	return state.describeHook("The Resolve hook failed, returned an invalid result, "+
 		"or changed the job's address twice within seconds.", checkResolve)

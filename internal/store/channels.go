@@ -4,20 +4,17 @@ import (
 	"context"
 	"iter"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/consent"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // Covers reports whether channel is general or one of its subchannels, as PUSH.ios is of PUSH.
-func Covers(general, channel string) bool {
-	rest, ok := strings.CutPrefix(channel, general)
-	return ok && general != "" && (rest == "" || rest[0] == '.')
-}
+func Covers(general, channel string) bool { return consent.Covers(general, channel) }
 
 // Covering yields the channels that cover channel, from the most general one to itself.
 func Covering(channel string) iter.Seq[string] {

@@ -129,6 +129,9 @@ type Claimed struct {
 	storedZone *string // nil unless SetTimeZone has changed TimeZone
 }
 
+// Age returns how long ago the job was created.
+func (j *Claimed) Age() time.Duration { return time.Since(time.Unix(j.ID.Time().UnixTime())) }
+
 // MayBeCopied reports whether the job may have come with a copy of the database.
 func (j *Claimed) MayBeCopied() bool { return isOlder(j.ID, j.FirstOwnJob) }
 

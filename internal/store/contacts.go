@@ -3,14 +3,10 @@ package store
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgtype"
-
-	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // This file has the statements on the tables of package users that erasure needs.
@@ -45,15 +41,16 @@ delete from @user_contacts c
 // EraseContacts removes canonical addresses from the users that have or had them. Those users keep their opt-outs,
 // and so do the addresses. Unless before is zero, newer contacts remain.
 func (s *Store) EraseContacts(ctx context.Context, q Querier, addresses []string, tenant *string, before time.Time) error {
-	derived, err := s.UserOptOuts(ctx, q, SuppressionFilter{Addresses: addresses, Tenant: tenant})
+	people, err := s.PeopleOfAddresses(ctx, q, addresses, tenant)
 	if err != nil {
 		return err
 	}
 
-	selectAll := func(uuid.UUID, *Suppression) bool { return true }
-	if err := s.keepOptOuts(ctx, q, addresses, tenant, selectAll); err != nil {
+	if err := s.keepOptOuts(ctx, q, addresses, tenant, true, isLasting); err != nil {
 		return err
 	}
+
+	derived := slices.DeleteFunc(people.lastingOptOuts(), func(e Suppression) bool { return !slices.Contains(addresses, e.Address) })
 	if err := s.HashOptOuts(ctx, q, derived); err != nil {
 		return err
 	}
@@ -65,8 +62,11 @@ func (s *Store) EraseContacts(ctx context.Context, q Querier, addresses []string
 // KeepOptOuts copies the unsubscribe entries of canonical addresses into the preferences of their previous owners, if another
 // user has the address now. That user can remove the entries by opting in.
 func (s *Store) KeepOptOuts(ctx context.Context, q Querier, addresses []string, tenant string) error {
-	return s.keepOptOuts(ctx, q, addresses, &tenant, nil)
+	return s.keepOptOuts(ctx, q, addresses, &tenant, false, isLasting)
 }
+
+// isLasting reports whether e may become a preference, which cannot expire.
+func isLasting(e *Suppression) bool { return e.ExpiresAt.IsZero() }
 
 // ShareOptOuts copies the entries with the given IDs into the preferences of all users of their addresses. One user's opt-in can
 // then remove the entries without subscribing the others.
@@ -74,51 +74,11 @@ func (s *Store) ShareOptOuts(ctx context.Context, q Querier, addresses []string,
 	if len(ids) == 0 {
 		return nil
 	}
-	return s.keepOptOuts(ctx, q, addresses, &tenant, func(_ uuid.UUID, e *Suppression) bool {
-		return slices.Contains(ids, e.ID)
-	})
+	return s.keepOptOuts(ctx, q, addresses, &tenant, true, func(e *Suppression) bool { return slices.Contains(ids, e.ID) })
 }
 
-var pastAddressesSQL = register(`
-select k.canonical from unnest($2::text[]::uuid[]) u (ref)
- cross join lateral (select * from @user_contacts k where k.tenant = $1 and k.ref = u.ref offset 0) k
- where k.removed_at is not null and not k.device`)
-
-// KeepPastOptOuts copies the unsubscribe entries of users' past addresses into their preferences, so that HashOptOutsOf stores them
-// for their current addresses too. Call it before deleting the users.
-func (s *Store) KeepPastOptOuts(ctx context.Context, q Querier, tenant string, refs ...string) error {
-	addresses, err := collect(ctx, q, s.sql(pastAddressesSQL), []any{tenant, refs}, pgx.RowTo[string])
-	if err != nil {
-		return err
-	}
-	if len(addresses) == 0 {
-		return nil
-	}
-
-	slices.Sort(addresses)
-	return s.keepOptOuts(ctx, q, slices.Compact(addresses), &tenant, func(ref uuid.UUID, _ *Suppression) bool {
-		return slices.Contains(refs, ref.String())
-	})
-}
-
-// IsOptOutOf reports whether an entry of a contact's address is that user's own choice, and when they last made it. Entries
-// and repeats from until on are another owner's. until is zero if there is none.
-func (e *Suppression) IsOptOutOf(ref uuid.UUID, tenant, channel string, until time.Time) (at time.Time, ok bool) {
-	whileOwned := func(t time.Time) bool { return until.IsZero() || t.Before(until) }
-
-	at = e.CreatedAt
-	if e.repeatedAt.After(at) && whileOwned(e.repeatedAt) {
-		at = e.repeatedAt
-	}
-
-	inScope := e.CoversChannel(channel) && (e.Tenant == tenant || e.AllTenants)
-	isOwn := whileOwned(e.CreatedAt) && !e.Spares(ref)
-	return at, e.Reason == notifyqtype.SuppressionUnsubscribe && inScope && isOwn
-}
-
-var (
-	// An entry of a past address is its previous owner's if it was created before another user had the address alone.
-	addressOwnersSQL = register(`
+// An entry of a past address is its previous owner's if it was created before another user had the address alone.
+var addressOwnersSQL = register(`
 select k.tenant, k.ref, k.channel, k.canonical, case when o.since is not null then greatest(k.removed_at, o.since) end
   from (select * from @user_contacts k where k.canonical = any($1::text[]) offset 0) k
  cross join lateral (select min(o.registered_at) as since from @user_contacts o
@@ -126,27 +86,11 @@ select k.tenant, k.ref, k.channel, k.canonical, case when o.since is not null th
                         and o.channel || '' = k.channel and o.removed_at is null) o
  where not k.device and coalesce(k.tenant = $2::text, true) and ($3::boolean or o.since is not null)`)
 
-	// The user's lock keeps an erasure from leaving a row behind. Without the CTE, Citus generates invalid SQL.
-	keepOptOutsSQL = register(`
-with kept as materialized (
-    select u.tenant, u.ref, x.category, x.channel, x.at
-      from (select x.ref::uuid as ref, x.category, x.channel, max(x.at::timestamptz) as at
-              from unnest($1::text[], $2::text[], $3::text[], $4::text[]) x (ref, category, channel, at) group by 1, 2, 3 order by 1, 2, 3) x
-     cross join lateral (select u.tenant, u.ref from @users u where u.ref = x.ref and not u.erasing for key share) u
-)
-insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at)
-select k.tenant, k.ref, k.category, k.channel, false, k.at, 'address'::text, k.at from kept k
-on conflict (tenant, ref, category, channel) do update
-   set enabled = false, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at
- where p.changed_at < excluded.changed_at
-returning 1`)
-)
-
-// keepOptOuts implements KeepOptOuts. If selects is set, it chooses among all users who have or had the addresses, and their entries.
+// keepOptOuts implements KeepOptOuts for the selected entries. With allOwners, it serves all users who have or had the addresses.
 func (s *Store) keepOptOuts(
-	ctx context.Context, q Querier, addresses []string, tenant *string, selects func(ref uuid.UUID, e *Suppression) bool,
+	ctx context.Context, q Querier, addresses []string, tenant *string, allOwners bool, selects func(*Suppression) bool,
 ) error {
-	args := []any{addresses, tenant, selects != nil}
+	args := []any{addresses, tenant, allOwners}
 	owners, err := collectWithForcedPlan(ctx, s, q, s.sql(addressOwnersSQL), args, scanAddressOwner)
 	if err != nil {
 		return err
@@ -160,44 +104,26 @@ func (s *Store) keepOptOuts(
 		return err
 	}
 
-	var refs, categories, channels, times []string
+	var kept []NewChoice
 	for _, owner := range owners {
-		for _, e := range entries[owner.address] {
-			at, ok := e.IsOptOutOf(owner.ref, owner.tenant, owner.channel, owner.until.Time)
-			if !ok {
-				continue
+		for _, e := range entries[owner.canonical] {
+			if c, ok := e.choiceOf(owner.tenant, owner.ref, &owner.ownedContact); ok && selects(&e) {
+				kept = append(kept, NewChoice{Choice: c, Ref: owner.ref})
 			}
-			if selects != nil && !selects(owner.ref, &e) {
-				continue
-			}
-			if !e.ExpiresAt.IsZero() { // a preference cannot expire
-				continue
-			}
-
-			refs = append(refs, owner.ref.String())
-			categories = append(categories, strings.ToLower(e.Category))
-			channels = append(channels, owner.channel)
-			times = append(times, at.UTC().Format(time.RFC3339Nano))
 		}
 	}
-	if refs == nil {
-		return nil
-	}
-
-	return s.Query(ctx, q, s.sql(keepOptOutsSQL), []any{refs, categories, channels, times}, skipRows)
+	return s.StoreChoices(ctx, q, kept)
 }
 
 // addressOwner is a user who has or had an address.
 type addressOwner struct {
-	tenant  string
-	channel string
-	address string
-	ref     uuid.UUID
-	until   pgtype.Timestamptz
+	ownedContact
+	tenant string
+	ref    uuid.UUID
 }
 
 func scanAddressOwner(row pgx.CollectableRow) (addressOwner, error) {
 	var o addressOwner
-	err := row.Scan(&o.tenant, (*[16]byte)(&o.ref), &o.channel, &o.address, &o.until)
+	err := row.Scan(&o.tenant, (*[16]byte)(&o.ref), &o.channel, &o.canonical, timeScanner{&o.until})
 	return o, err
 }

@@ -219,7 +219,8 @@ const copyHoldsSQL = `exists (
 const heldUntilSQL = `case when ` + copyHoldsSQL + ` then 'infinity' else statement_timestamp() + interval '1 second' end`
 
 var holdNoticeSQL = register(`
-update @notice_requests r set postponed = true, next_attempt_at = t.due, new_users = case when not $2::boolean then r.new_users end
+update @notice_requests r set postponed = true, next_attempt_at = t.due, new_users = case when not $2::boolean then r.new_users end,
+       opt_outs_kept = case when $3::boolean then true else r.opt_outs_kept end
   from (select ` + heldUntilSQL + ` as due offset 0) t where r.id = $1`)
 
 var holdDeliveriesSQL = register(`

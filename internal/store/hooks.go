@@ -87,6 +87,8 @@ const (
 	WaitsForResolve = "resolve"
 	// WaitsForSignUp marks a job whose user has a sign-up that is locked, or above her tenant's cap.
 	WaitsForSignUp = "sign_up"
+	// WaitsForOptOut marks a job whose address may have an opt-out in a sign-up that no worker has read.
+	WaitsForOptOut = "opt_out"
 	// WaitsForTemplate marks a job that the Prepare hook did not render.
 	WaitsForTemplate = "template"
 )

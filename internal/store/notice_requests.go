@@ -51,7 +51,8 @@ type NoticeRequest struct {
 	Options  []byte // a JSON object
 	Failures int
 
-	LastError string // why an earlier attempt has left it
+	LastError   string // why an earlier attempt has left it
+	OptOutsKept bool   // see NoticeResult
 
 	InheritsPriority bool // it names none, so Priority is its category's
 
@@ -103,7 +104,7 @@ const noticeRequestSQL = `n.id, n.tenant, n.idempotency_key, n.category, n.templ
        n.new_users::text, n.options::text, n.failures, n.replayed_events, n.created_at, n.next_attempt_at, statement_timestamp(),
        coalesce(` + expireAfterSQL + `, 0),
        exists (select from @tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0),
-       n.inherits_priority is true, coalesce(n.last_error, ''), ` + RequestIsSensitiveSQL
+       n.inherits_priority is true, coalesce(n.last_error, ''), n.opt_outs_kept is true, ` + RequestIsSensitiveSQL
 
 // The nested loop stops at its first row, so the later ranges lock nothing.
 var claimNoticeSQL = register(`
@@ -142,6 +143,7 @@ type NoticeResult struct {
 	Held    bool          // its notice waits for the decision about a copy
 
 	UsersStored bool // its new users are no longer needed
+	OptOutsKept bool // its sign-ups' opt-outs are stored, as preferences or as hashes, so no job needs to wait for them
 }
 
 var deleteNoticeSQL = register(`delete from @notice_requests where id = $1`)
@@ -154,7 +156,8 @@ var keepNoticeSQL = register(`
 update @notice_requests r
    set outcome = k.outcome, ended_at = k.ended_at, next_attempt_at = k.next_attempt_at, postponed = $5::bigint > 0, last_error = $4,
        failures = r.failures + $6::boolean::int, new_users = case when not $7::boolean then r.new_users end,
-       options = case when $8::boolean then `+ErasedOptionsSQL+` else r.options end
+       options = case when $8::boolean then `+ErasedOptionsSQL+` else r.options end,
+       opt_outs_kept = case when $9::boolean then true else r.opt_outs_kept end
   from (select r.id, nullif($3::text, '') as outcome, case when $3::text <> '' then statement_timestamp() end as ended_at,
                case when $5::bigint = 0 then r.next_attempt_at
                     when not $6::boolean and $5::bigint * interval '1 microsecond' > {probeWait} and not exists (
@@ -185,13 +188,14 @@ update @notice_requests r set postponed = false, next_attempt_at = alike.now
 func (s *Store) queueNoticeResult(b *pgx.Batch, request *NoticeRequest, result NoticeResult) {
 	switch {
 	case result.Held:
-		b.Queue(s.sql(holdNoticeSQL), pgUUID(request.ID), result.UsersStored)
+		b.Queue(s.sql(holdNoticeSQL), pgUUID(request.ID), result.UsersStored, result.OptOutsKept)
 	case result.Error == "":
 		b.Queue(s.sql(deleteNoticeSQL), pgUUID(request.ID))
 	default:
 		erase := request.Sensitive && result.Outcome != ""
 		b.Queue(s.sql(keepNoticeSQL),
-			pgUUID(request.ID), request.DueAt, result.Outcome, result.Error, micros(result.Retry), result.Failed, result.UsersStored, erase)
+			pgUUID(request.ID), request.DueAt, result.Outcome, result.Error, micros(result.Retry), result.Failed, result.UsersStored, erase,
+			result.OptOutsKept)
 	}
 
 	// This also follows a refusal, or the others would lose their probe. A held request still waits, and would resume itself.
@@ -328,6 +332,7 @@ func scanNoticeRequest(row pgx.CollectableRow) (*NoticeRequest, error) {
 		&r.Purged,
 		&r.InheritsPriority,
 		&r.LastError,
+		&r.OptOutsKept,
 		&r.Sensitive,
 	)
 	r.ExpireAfter = time.Duration(expireSeconds) * time.Second
@@ -420,7 +425,7 @@ func (s *Store) findRequestIDs(ctx context.Context, tx Querier, search statement
 // EraseRequestedUser removes a user from a tenant's requests. Unless before is zero, newer ones remain. If she stays
 // stored, an entry with an opt-out keeps her ID and preferences, which a worker has yet to import.
 func (s *Store) EraseRequestedUser(ctx context.Context, tx Querier, tenant, user string, before time.Time, staysStored bool) error {
-	signUps, err := s.findRequestIDs(ctx, tx, signUpsOfUserSQL, tenant, user)
+	signUps, err := s.findRequestIDs(ctx, tx, signUpsOfUsersSQL, tenant, []string{user})
 	if err != nil {
 		return err
 	}

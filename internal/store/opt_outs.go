@@ -4,8 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
-	"math"
+	"crypto/sha256"
 	"slices"
 	"strings"
 	"time"
@@ -13,7 +12,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/internal/base/consent"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
@@ -23,172 +22,187 @@ import (
 // FromPreference is the Provider and the Source of an entry that stands for a user's opt-out.
 const FromPreference = "preference"
 
-// These mirror policy.Covers, for the preferences p and o.
-const (
-	coversContactSQL      = `starts_with(k.channel || '.', p.channel || '.')`
-	otherCoversContactSQL = `starts_with(k.channel || '.', o.channel || '.')`
-)
+// OptOuts returns the entries that the people's choices stand for.
+func (people People) OptOuts() []Suppression {
+	var entries []Suppression
+	for _, p := range people {
+		own := len(entries)
+		for _, k := range p.contacts {
+			if !k.isCovered() {
+				continue
+			}
 
-// IsResetSQL is true if the row p of user_preferences holds no choice about its channel; see [Store.ResetPreference].
-const IsResetSQL = `((p.reset_at >= p.changed_at) is true)`
+			for _, off := range p.choicesAt(&k).OptOuts(k.channel) {
+				// Two contacts with one address may both have a subchannel's entry.
+				if e := p.entryOf(&off, &k); !hasScopeOf(entries[own:], &e) {
+					entries = append(entries, e)
+				}
+			}
+		}
+	}
+	return entries
+}
 
-// appliesSQL is true if p stands for an entry of the contact k. Several rows can record the opt-out of a whole category, so only
-// the newest counts. It covers the channels that have neither an opt-out of their own nor a later reset.
-const appliesSQL = `
-case when p.whole then p.at is not null and not exists (
-         select from @user_preferences o
-          where o.tenant = p.tenant and o.ref = p.ref and o.category = p.category
-            and ((o.category_off_at, o.channel) > (p.at, p.channel)
-                 or not o.enabled and (o.changed_at > p.at or (o.reset_at >= o.changed_at) is not true)
-                    and ` + otherCoversContactSQL + `) offset 0)
-     else not p.enabled and not ` + IsResetSQL + ` and ` + coversContactSQL + ` end`
+// refBytesInID is how much of the user's ref starts the ID of her entries, by which they are found again.
+const refBytesInID = 10
 
-// An opt-out covers the user's current addresses and devices, and the past addresses that nobody has now.
-const isCoveredContactSQL = `(k.removed_at is null or not k.device and not exists (
-               select from @user_contacts o
-                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))`
+func (p *Person) entryOf(off *consent.Choice, k *ownedContact) Suppression {
+	id := p.Ref
+	sum := sha256.Sum256([]byte(strings.Join([]string{p.Ref.String(), off.Category, off.Channel, off.Channel, k.canonical}, " ")))
+	copy(id[refBytesInID:], sum[:])
 
-// The ID starts with the user's ref, by which it is found again. The source has each preference p twice: for its channel, and for its
-// whole category.
-const optOutsTemplate = `
-select * from (
-    select x.id, p.ref, p.tenant, k.channel, k.canonical, k.device, p.category,
-           case when p.whole then k.channel else p.channel end as chosen, p.at as changed_at, x.later
-      from {source}
-     cross join lateral (
-        select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
-                   concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
-                   'UTF8')), 1, 6), 'hex')::uuid as id,
-               array(select o.category from @user_preferences o
-                      where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
-                        and ` + otherCoversContactSQL + `) as later
-        offset 0) x
-     where $1::text[] is not null and ` + appliesSQL + ` and p.category <> all(x.later)
-       and ` + isCoveredContactSQL + `
-       and coalesce(p.tenant = $2::text, true) and $3::text in ('', k.channel) and $4::text in ('', p.category)
-       and p.at >= $5::timestamptz and (p.at, x.id) < ($6::timestamptz, $7::uuid)
-     order by p.at desc fetch first ($8::bigint) rows with ties
-) e order by e.changed_at desc, e.id desc limit $8::bigint`
+	return Suppression{
+		ID:        id,
+		Address:   k.canonical,
+		Tenant:    p.Tenant,
+		Channel:   off.Channel,
+		Category:  off.Category,
+		Reason:    notifyqtype.SuppressionUnsubscribe,
+		Provider:  FromPreference,
+		Source:    FromPreference,
+		CreatedAt: off.SourceAt,
+		ExpiresAt: off.ExpiresAt,
+		Owner:     p.Ref,
+		choices:   p.Choices,
+		isDevice:  k.device,
+	}
+}
 
-const (
-	preferencesOfContactSQL = ` k
-     cross join lateral (
-        select p.*, w.whole, case when w.whole then p.category_off_at else p.changed_at end as at
-          from @user_preferences p, (values (false), (true)) w (whole) where p.tenant = k.tenant and p.ref = k.ref offset 0) p`
-	newestOptOutsSQL = `(
-        (select p.*, false as whole, p.changed_at as at from @user_preferences p
-          where {scope} and not p.enabled and p.changed_at between $5::timestamptz and $6::timestamptz order by p.changed_at desc)
-        union all
-        (select p.*, true, p.category_off_at from @user_preferences p
-          where {scope} and p.category <> '' and p.category_off_at between $5::timestamptz and $6::timestamptz
-          order by p.category_off_at desc)
-        order by at desc offset 0) p
-     cross join lateral (select * from @user_contacts k where k.tenant = p.tenant and k.ref = p.ref offset 0) k`
-)
+// matches reports whether f selects a derived entry.
+func (f *SuppressionFilter) matches(e *Suppression) bool {
+	isNamed := (f.ID == uuid.Nil || f.ID == e.ID) && (len(f.Addresses) == 0 || slices.Contains(f.Addresses, e.Address))
+	inTenant := f.Tenant == nil || *f.Tenant == e.Tenant
+	onChannel := unsetOrEqual(f.Channel, e.Channel) || (f.Inherited && e.CoversChannel(f.Channel))
+	inPeriod := !e.CreatedAt.Before(f.Since) && (f.Until.IsZero() || e.CreatedAt.Before(f.Until))
+	return isNamed && inTenant && onChannel && inPeriod && unsetOrEqual(strings.ToLower(f.Category), e.Category)
+}
 
-var (
-	optOutsByAddressSQL = register(optOutsTemplate, "{source}",
-		`(select * from @user_contacts k where k.canonical = any($1::text[]) offset 0)`+preferencesOfContactSQL)
-	optOutsByUserSQL = register(optOutsTemplate, "{source}", `unnest($1::text[]::uuid[]) u (ref)
-     cross join lateral (select * from @user_contacts k where k.tenant = $2::text and k.ref = u.ref offset 0)`+preferencesOfContactSQL)
-	optOutsByIDSQL = register(optOutsTemplate, "{source}",
-		`(select u.tenant, u.ref from @users u where u.ref between ($1::text[])[1]::uuid and ($1::text[])[2]::uuid offset 0) u
-     cross join lateral (select * from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref offset 0)`+preferencesOfContactSQL)
-	optOutsByTenantSQL = register(optOutsTemplate, "{source}", strings.ReplaceAll(newestOptOutsSQL, "{scope}", `p.tenant = $2::text`))
-	optOutsByTimeSQL   = register(optOutsTemplate, "{source}", strings.ReplaceAll(newestOptOutsSQL, "{scope}", `p.channel <> ''`))
-)
+func (f *SuppressionFilter) mayMatchOptOuts() bool {
+	return f.Hash == nil && unsetOrEqual(f.Reason, string(notifyqtype.SuppressionUnsubscribe))
+}
 
-// UserOptOuts returns the entries that users' preferences stand for. filter must name an ID or addresses.
+// UserOptOuts returns the entries that users' choices stand for. filter must name an ID or addresses.
 func (s *Store) UserOptOuts(ctx context.Context, q Querier, filter SuppressionFilter) ([]Suppression, error) {
-	if !filter.isLookup() {
-		return nil, nil
-	}
-	return s.listOptOuts(ctx, q, &filter, Cursor{At: farFuture, ID: uuid.Max}, math.MaxInt32)
-}
-
-// UserOptOutsStmt is UserOptOuts for a tenant's addresses, as a statement.
-func (s *Store) UserOptOutsStmt(into *[]Suppression, tenant string, addresses []string) Stmt {
-	args := optOutArgs(addresses, &SuppressionFilter{Tenant: &tenant}, Cursor{At: farFuture, ID: uuid.Max}, math.MaxInt32)
-	return Stmt{SQL: s.sql(optOutsByAddressSQL), Args: args, Collect: collectInto(into, scanOptOut)}
-}
-
-func (s *Store) listOptOuts(
-	ctx context.Context, q Querier, filter *SuppressionFilter, before Cursor, limit int,
-) ([]Suppression, error) {
-	if filter.Hash != nil || !unsetOrEqual(filter.Reason, string(notifyqtype.SuppressionUnsubscribe)) {
+	if !filter.mayMatchOptOuts() {
 		return nil, nil
 	}
 
-	switch {
-	case filter.ID != uuid.Nil:
-		return s.optOutsByID(ctx, q, filter, before)
-	case len(filter.Addresses) > 0:
-		return s.readOptOuts(ctx, q, optOutsByAddressSQL, filter.Addresses, filter, before, limit)
-	case filter.Tenant != nil:
-		return s.readOptOuts(ctx, q, optOutsByTenantSQL, []string{}, filter, before, limit)
-	default:
-		return s.readOptOuts(ctx, q, optOutsByTimeSQL, []string{}, filter, before, limit)
+	var people People
+	var err error
+	if filter.ID == uuid.Nil {
+		people, err = s.PeopleOfAddresses(ctx, q, filter.Addresses, filter.Tenant)
+	} else {
+		first := uuid.Nil
+		last := uuid.Max
+		copy(first[:refBytesInID], filter.ID[:])
+		copy(last[:refBytesInID], filter.ID[:])
+		people, err = s.readPeople(ctx, q, peopleInRangeSQL, pgUUID(first), pgUUID(last))
 	}
-}
-
-// optOutsByID finds the entry filter.ID among those of the users whose refs start like it.
-func (s *Store) optOutsByID(ctx context.Context, q Querier, filter *SuppressionFilter, before Cursor) ([]Suppression, error) {
-	const prefixBytes = 10
-	first := uuid.Nil
-	last := uuid.Max
-	copy(first[:prefixBytes], filter.ID[:])
-	copy(last[:prefixBytes], filter.ID[:])
-
-	refRange := []string{first.String(), last.String()}
-	all, err := s.readOptOuts(ctx, q, optOutsByIDSQL, refRange, filter, before, math.MaxInt32)
 	if err != nil {
 		return nil, err
 	}
 
-	isOther := func(e Suppression) bool {
-		return e.ID != filter.ID || (len(filter.Addresses) > 0 && !slices.Contains(filter.Addresses, e.Address))
-	}
-	return slices.DeleteFunc(all, isOther), nil
+	return slices.DeleteFunc(people.OptOuts(), func(e Suppression) bool { return !filter.matches(&e) }), nil
 }
 
-func (s *Store) readOptOuts(
-	ctx context.Context, q Querier, st statement, keys []string, filter *SuppressionFilter, before Cursor, limit int,
-) ([]Suppression, error) {
-	return collectWithForcedPlan(ctx, s, q, s.sql(st), optOutArgs(keys, filter, before, limit), scanOptOut)
-}
+// This finds the users whose opt-outs may be entries. The second part has the whole categories of 0.10.0.
+const newestOptOutsTemplate = `
+select p.tenant, p.ref::text, p.at from (
+    (select p.tenant, p.ref, p.category, p.channel, greatest(p.source_at, p.changed_at) as at from @user_preferences p
+      where {scope} and not p.enabled and greatest(p.source_at, p.changed_at) between $4::timestamptz and $5::timestamptz
+      order by greatest(p.source_at, p.changed_at) desc)
+    union all
+    (select p.tenant, p.ref, p.category, {all}, p.category_off_at from @user_preferences p
+      where {scope} and p.category <> '' and p.category_off_at between $4::timestamptz and $5::timestamptz
+      order by p.category_off_at desc)
+    order by at desc offset 0) p
+ where $3::text in ('', p.category)
+   and exists (select from @user_contacts k where k.tenant = p.tenant and k.ref = p.ref and $2::text in ('', split_part(k.channel, '.', 1))
+                  and split_part(p.channel, '.', 1) in ({all}, split_part(k.channel, '.', 1)) offset 0)
+ order by p.at desc fetch first ($6::bigint) rows with ties`
 
-func optOutArgs(keys []string, filter *SuppressionFilter, before Cursor, limit int) []any {
-	if !filter.Until.IsZero() && !filter.Until.After(before.At) {
-		before = Cursor{At: filter.Until}
+var (
+	tenantOptOutsSQL = register(newestOptOutsTemplate, "{scope}", `p.tenant = $1::text`, "{all}", allChannelsSQL)
+	allOptOutsSQL    = register(newestOptOutsTemplate, "{scope}", `p.channel <> '' and $1::text is null`, "{all}", allChannelsSQL)
+)
+
+// listOptOuts returns at least the newest limit entries before a cursor, in any order. Only a lookup has those that follow a
+// user from a past address, because no index has their times.
+func (s *Store) listOptOuts(ctx context.Context, q Querier, filter SuppressionFilter, before Cursor, limit int) ([]Suppression, error) {
+	const minBatch = 100
+
+	last := Suppression{CreatedAt: before.At, ID: before.ID}
+	wasListed := func(e Suppression) bool { return newestFirst(e, last) <= 0 }
+
+	if filter.isLookup() || !filter.mayMatchOptOuts() {
+		found, err := s.UserOptOuts(ctx, q, filter)
+		return slices.DeleteFunc(found, wasListed), err
 	}
 
-	return []any{
-		keys,
-		filter.Tenant,
-		filter.Channel,
-		strings.ToLower(filter.Category),
-		cursorTime(Cursor{At: filter.Since}),
-		storedTime(before.At),
-		pgUUID(before.ID),
-		limit,
+	if filter.Until.IsZero() || filter.Until.After(before.At) {
+		filter.Until = before.At.Add(time.Microsecond)
 	}
+
+	// An opt-out that she has reversed has no entry, so one batch may not fill the page.
+	var found []Suppression
+	for len(found) < limit && filter.Until.After(cmp.Or(filter.Since, farPast)) {
+		batch, oldest, err := s.readNewestOptOuts(ctx, q, filter, max(limit+1, minBatch))
+		if err != nil {
+			return nil, err
+		}
+
+		found = append(found, slices.DeleteFunc(batch, wasListed)...)
+		filter.Until = oldest
+	}
+	return found, nil
 }
 
-func scanOptOut(row pgx.CollectableRow) (Suppression, error) {
-	entry := Suppression{Reason: notifyqtype.SuppressionUnsubscribe, Provider: FromPreference, Source: FromPreference}
-	err := row.Scan(
-		(*[16]byte)(&entry.ID),
-		(*[16]byte)(&entry.Owner),
-		&entry.Tenant,
-		&entry.Channel,
-		&entry.Address,
-		&entry.isDevice,
-		&entry.Category,
-		&entry.chosenChannel,
-		timeScanner{&entry.CreatedAt},
-		&entry.Except,
-	)
-	return entry, err
+// readNewestOptOuts returns all entries that match filter from the time oldest on. It reads about limit opt-outs.
+func (s *Store) readNewestOptOuts(
+	ctx context.Context, q Querier, filter SuppressionFilter, limit int,
+) (entries []Suppression, oldest time.Time, err error) {
+	st := allOptOutsSQL
+	if filter.Tenant != nil {
+		st = tenantOptOutsSQL
+	}
+
+	family, _, _ := strings.Cut(filter.Channel, ".")
+	until := storedTime(filter.Until.Add(-time.Nanosecond).Truncate(time.Microsecond))
+	args := []any{filter.Tenant, family, strings.ToLower(filter.Category), cursorTime(Cursor{At: filter.Since}), until, limit}
+
+	var count int
+	var tenant, ref string
+	var tenants, refs []string
+	seen := map[string]bool{}
+	err = s.Query(ctx, q, s.sql(st), args, func(rows pgx.Rows) error {
+		_, err := pgx.ForEachRow(rows, []any{&tenant, &ref, timeScanner{&oldest}}, func() error {
+			count++
+			if !seen[ref] {
+				seen[ref] = true
+				tenants = append(tenants, tenant)
+				refs = append(refs, ref)
+			}
+			return nil
+		})
+		return err
+	})
+	if err != nil {
+		return nil, time.Time{}, err
+	}
+	if count < limit { // there are no older ones
+		oldest = filter.Since
+	}
+	if count == 0 {
+		return nil, oldest, nil
+	}
+
+	var people People
+	if err := s.QueryAll(ctx, q, s.peopleStmt(&people, peopleByKeySQL, tenants, refs)); err != nil {
+		return nil, time.Time{}, err
+	}
+
+	filter.Since = oldest
+	return slices.DeleteFunc(people.OptOuts(), func(e Suppression) bool { return !filter.matches(&e) }), oldest, nil
 }
 
 // newestFirst is the order of the suppression list.
@@ -204,17 +218,6 @@ func (e *Suppression) SameScope(other *Suppression) bool {
 		e.Channel == other.Channel &&
 		e.Reason == other.Reason &&
 		strings.EqualFold(e.Category, other.Category)
-}
-
-// OverriddenOn reports whether e is derived for a parent of channel, and entries have the same opt-out for channel itself. Only
-// that one knows what the user has turned on there since.
-func (e *Suppression) OverriddenOn(channel string, entries []Suppression) bool {
-	if e.Owner == uuid.Nil || e.Channel == channel {
-		return false
-	}
-	return slices.ContainsFunc(entries, func(own Suppression) bool {
-		return own.Owner == e.Owner && own.Channel == channel && own.Category == e.Category
-	})
 }
 
 // hasScopeOf reports whether one of the entries has the same scope as e.
@@ -251,68 +254,7 @@ func (e *Suppression) isPreference() bool {
 	return e.Provider == FromPreference && e.Reason == notifyqtype.SuppressionUnsubscribe
 }
 
-var (
-	categoryOffSQL = register(`
-select max(p.category_off_at) from (select * from @user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.category = $3 offset 0) p`)
-
-	// The row becomes a reset that is dated 1970. That affects no notice. source_at has the real time, so that an earlier sign-up
-	// cannot import the opt-out again.
-	clearPreferenceSQL = register(`
-update @user_preferences p set enabled = true, changed_at = 'epoch', reset_at = 'epoch',
-       source = '', source_at = coalesce($5::timestamptz, statement_timestamp())
- where p.tenant = $1 and p.ref = $2::uuid and p.category = $3 and p.channel = $4 and coalesce(p.changed_at < $5::timestamptz, not p.enabled)
-   and not (p.enabled and ` + IsResetSQL + `)
-returning true`)
-
-	// The lock keeps an erasure from leaving a row behind.
-	lockUserForResetSQL = register(`select statement_timestamp() from @users u where u.ref = $1::uuid and not u.erasing for key share`)
-
-	// $5 is the time of a replayed reset, $6 is when the category was turned off, and $7 is the time to store. After a SELECT
-	// instead of VALUES, Citus would not pass the parameters to ON CONFLICT.
-	resetPreferenceSQL = register(`
-insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, reset_at)
-values ($1::text, $2::uuid, $3::text, $4::text, false, $7::timestamptz, $7::timestamptz)
-on conflict (tenant, ref, category, channel) do update set enabled = false, changed_at = excluded.changed_at, reset_at = excluded.reset_at
- where p.changed_at < excluded.changed_at
-   and (p.changed_at <= $6::timestamptz or not ` + IsResetSQL + ` and (not p.enabled or $5::timestamptz is not null))
-returning true`)
-)
-
-// ResetPreference returns a channel of a category to its default. It removes any choice from before at, or only an opt-out if at
-// is zero. If the whole category is off, the row is dated: it exempts this channel, and keeps the others off. q must be a
-// transaction.
-func (s *Store) ResetPreference(
-	ctx context.Context, q Querier, tenant string, ref uuid.UUID, category, channel string, at time.Time,
-) (bool, error) {
-	var off time.Time
-	if err := q.QueryRow(ctx, s.sql(categoryOffSQL), tenant, pgUUID(ref), category).Scan(timeScanner{&off}); err != nil {
-		return false, err
-	}
-
-	st := clearPreferenceSQL
-	args := []any{tenant, pgUUID(ref), category, channel, optionalTime(at)}
-	if !off.IsZero() {
-		var now time.Time
-		err := q.QueryRow(ctx, s.sql(lockUserForResetSQL), pgUUID(ref)).Scan(timeScanner{&now})
-		if errors.Is(err, pgx.ErrNoRows) {
-			return false, nil
-		}
-		if err != nil {
-			return false, err
-		}
-
-		st = resetPreferenceSQL
-		args = append(args, storedTime(off), storedTime(cmp.Or(at, now)))
-	}
-
-	changed, err := collect(ctx, q, s.sql(st), args, pgx.RowTo[bool])
-	if err != nil {
-		return false, err
-	}
-	return len(changed) > 0, nil
-}
-
-// RemoveUserOptOuts resets the preferences behind the entries that removal selects by ID or address, and returns the number of entries.
+// RemoveUserOptOuts withdraws the opt-outs behind the entries that removal selects by ID or address, and returns the number of entries.
 // A device's entry needs its ID, because applications clear a token's entries whenever it is registered.
 func (s *Store) RemoveUserOptOuts(ctx context.Context, q Querier, removal Removal) (int, error) {
 	found, err := s.UserOptOuts(ctx, q, removal.SuppressionFilter)
@@ -325,7 +267,11 @@ func (s *Store) RemoveUserOptOuts(ctx context.Context, q Querier, removal Remova
 
 	var events []Suppression
 	for _, entry := range found {
-		if err := s.resetOptOut(ctx, q, &entry); err != nil {
+		var cleared []NewChoice
+		for _, c := range entry.choices.Clear(entry.Category, entry.Channel, fromOperator) {
+			cleared = append(cleared, NewChoice{Choice: c, Ref: entry.Owner, Now: true})
+		}
+		if err := s.StoreChoices(ctx, q, cleared); err != nil {
 			return 0, err
 		}
 
@@ -348,33 +294,22 @@ func (s *Store) RemoveUserOptOuts(ctx context.Context, q Querier, removal Remova
 	return len(found), s.AnnounceOptOuts(ctx, q, Secret{}, notifyqtype.TopicSuppressionRemoved, events)
 }
 
-// resetOptOut resets the preference from which e is derived, and writes the restore event.
-func (s *Store) resetOptOut(ctx context.Context, q Querier, e *Suppression) error {
-	if _, err := s.ResetPreference(ctx, q, e.Tenant, e.Owner, e.Category, e.chosenChannel, time.Time{}); err != nil {
-		return err
-	}
-
-	return s.WriteRestoreEvents(ctx, q, func(secret *Secret) []journal.Event {
-		return []journal.Event{{
-			Type:        notifyqtype.TopicPreferenceChanged,
-			Tenant:      e.Tenant,
-			ProfileHash: secret.Pseudonym(NameProfile, e.Owner.String()),
-			Category:    e.Category,
-			Channel:     e.chosenChannel,
-			Removed:     true,
-		}}
-	})
-}
-
 // HashOptOutsOf stores the opt-outs of users as hashes of their addresses. Call it before deleting their preferences or contacts.
 func (s *Store) HashOptOutsOf(ctx context.Context, q Querier, tenant string, refs ...string) error {
-	filter := &SuppressionFilter{Tenant: &tenant}
-	before := Cursor{At: farFuture, ID: uuid.Max}
-	found, err := s.readOptOuts(ctx, q, optOutsByUserSQL, refs, filter, before, math.MaxInt32)
+	people, err := s.readPeople(ctx, q, peopleByKeySQL, slices.Repeat([]string{tenant}, len(refs)), refs)
 	if err != nil {
 		return err
 	}
-	return s.HashOptOuts(ctx, q, found)
+	return s.HashOptOuts(ctx, q, people.lastingOptOuts())
+}
+
+// lastingOptOuts is OptOuts without the entries of past addresses that will expire.
+func (people People) lastingOptOuts() []Suppression {
+	lasting := slices.Clone(people)
+	for i, p := range people {
+		lasting[i].Choices = p.Choices.Without(func(c consent.Choice) bool { return !c.ExpiresAt.IsZero() })
+	}
+	return lasting.OptOuts()
 }
 
 // HashOptOuts stores derived entries as hashes. It omits devices, whose next user is somebody else. The entries start now,
@@ -400,9 +335,8 @@ func (s *Store) HashOptOuts(ctx context.Context, q Querier, derived []Suppressio
 }
 
 var contactsSinceSQL = register(`
-select k.canonical, k.tenant, k.channel, k.registered_at, k.ref, u.id
-  from (select * from @user_contacts k where k.canonical = any($1::text[]) offset 0) k
- cross join lateral (select u.id from @users u where u.ref = k.ref offset 0) u`)
+select k.canonical, k.tenant, k.channel, k.registered_at, k.ref, coalesce((select u.id from @users u where u.ref = k.ref), '')
+  from (select * from @user_contacts k where k.canonical = any($1::text[]) offset 0) k`)
 
 // findSpared prepares entries for Spares. It runs no statement unless an entry is an erased user's opt-out.
 func (s *Store) findSpared(ctx context.Context, q Querier, byAddress map[string][]Suppression) error {
@@ -426,7 +360,7 @@ func (s *Store) findSpared(ctx context.Context, q Querier, byAddress map[string]
 		_, err := pgx.ForEachRow(rows, targets, func() error {
 			for i := range byAddress[address] {
 				e := &byAddress[address][i]
-				inScope := e.Tenant == tenant && e.CoversChannel(channel)
+				inScope := e.Tenant == tenant && consent.Narrower(e.Channel, channel) != ""
 				if e.ofErasedUser() && inScope && since.Before(e.CreatedAt) {
 					e.spared = append(e.spared, user)
 				}
@@ -451,13 +385,7 @@ func (e *Suppression) Spares(ref uuid.UUID) bool {
 	return slices.ContainsFunc(e.spared, func(u sparedUser) bool { return u.ref == ref })
 }
 
-// SparesJob is Spares for the user of a job. A derived entry spares every user, whose own preferences decide.
+// SparesJob is Spares for the user of a job.
 func (e *Suppression) SparesJob(user string) bool {
-	if user == "" {
-		return false
-	}
-	if e.Owner != uuid.Nil {
-		return true
-	}
-	return slices.ContainsFunc(e.spared, func(u sparedUser) bool { return u.id == user })
+	return user != "" && slices.ContainsFunc(e.spared, func(u sparedUser) bool { return u.id == user })
 }

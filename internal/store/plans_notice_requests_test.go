@@ -38,7 +38,7 @@ select `+planID+`, now(), now() + interval '1 h', i % 4 > 0, 'x', case when i % 
 			pages: 20,
 		},
 		"delete":         {sql: sql(deleteNoticeSQL), args: []any{pgUUID(anID)}, reads: []string{byID}, pages: 10},
-		"keep":           {sql: sql(keepNoticeSQL), args: []any{pgUUID(anID), lastTime, "", "x", 60_000_000, false, true, true}, reads: []string{byID, postponed}, pages: 10},
+		"keep":           {sql: sql(keepNoticeSQL), args: []any{pgUUID(anID), lastTime, "", "x", 60_000_000, false, true, true, true}, reads: []string{byID, postponed}, pages: 10},
 		"resume similar": {sql: sql(resumeSimilarNoticesSQL), args: []any{"t0", "x"}, reads: []string{postponed, byID}, pages: 100},
 		"add events":     {sql: sql(addReplayedEventsSQL), args: []any{pgUUID(anID), []string{"{}"}}, reads: []string{byID}, pages: 10},
 		"replayed":       {sql: sql(replayedRequestsSQL), args: search, reads: []string{replayed}, pages: 10},
@@ -52,14 +52,7 @@ select `+planID+`, now(), now() + interval '1 h', i % 4 > 0, 'x', case when i % 
 			reads: []string{"notice_requests_new_users", "tenant_purges_pkey", "tenant_limits_pkey", "users_pkey", "user_categories_pkey", "user_contacts_pkey", "user_contacts_address", "user_preferences_pkey"},
 			pages: 20,
 		},
-		"opting-out tenants": {
-			sql:   sql(optingOutTenantsSQL),
-			args:  []any{[]string{"t5"}},
-			reads: []string{"notice_requests_any_opt_out", "notice_requests_any_sign_up"},
-			pages: 10,
-		},
-		"declared channels": {sql: sql(declaredChannelsSQL), reads: []string{"user_categories_pkey"}, pages: 10},
-		"erase address":     {sql: sql(eraseRequestedAddressSQL), args: []any{pgUUID(anID), "EMAIL", "b"}, reads: []string{byID}, pages: 10},
+		"erase address": {sql: sql(eraseRequestedAddressSQL), args: []any{pgUUID(anID), "EMAIL", "b"}, reads: []string{byID}, pages: 10},
 	}
 
 	counted := []string{"user_contacts_address", "users_ref", "user_categories_pkey", "groups_pkey"}

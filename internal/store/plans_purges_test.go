@@ -1,13 +1,13 @@
 package store
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/internal/base/consent"
 	"github.com/notifyq/notifyq/internal/test/level"
 )
 
@@ -64,27 +64,31 @@ func TestSystemPlansOfPurges(t *testing.T) {
 	}
 	const contacts, preferences, byAddress = "user_contacts_pkey", "user_preferences_pkey", "user_contacts_address"
 	plans["next contacts"] = planned{sql: sql(nextContactsSQL), args: []any{tenant, planBatch}, reads: []string{contacts}}
-	plans["next users"] = planned{sql: sql(nextUsersSQL), args: []any{tenant, planBatch}, reads: []string{"users_pkey"}}
-	plans["past addresses"] = planned{sql: sql(pastAddressesSQL), args: []any{tenant, []string{uuid.Nil.String()}}, reads: []string{contacts}}
 	plans["contacts since"] = planned{sql: sql(contactsSinceSQL), args: []any{[]string{"a"}}, reads: []string{byAddress, "users_ref"}}
-	choice := []any{tenant, pgUUID(uuid.Nil), "news", "EMAIL", storedTime(farFuture)}
-	plans["category off"] = planned{sql: sql(categoryOffSQL), args: choice[:3], reads: []string{preferences}}
-	plans["clear preference"] = planned{sql: sql(clearPreferenceSQL), args: choice, reads: []string{preferences}}
-	plans["reset preference"] = planned{sql: sql(lockUserForResetSQL), args: choice[1:2], reads: []string{"users_ref"}}
-	for st, indexes := range map[statement][]string{
-		optOutsByAddressSQL: nil, optOutsByUserSQL: {contacts}, optOutsByIDSQL: {contacts, "users_ref"},
-		optOutsByTenantSQL: {contacts, "user_preferences_tenant_off", "user_preferences_tenant_category_off"},
-		optOutsByTimeSQL:   {contacts, "user_preferences_off", "user_preferences_category_off"},
-	} {
-		keys := []string{uuid.Nil.String(), uuid.Nil.String()}
-		sorts := 2
-		if st == optOutsByTenantSQL || st == optOutsByTimeSQL {
-			sorts = 1 // only of the page
-		}
-		plans[fmt.Sprint("opt-outs ", indexes)] = planned{
-			sql: sql(st), args: []any{keys, tenant, "", "", cursorTime(Cursor{}), storedTime(farFuture), pgUUID(uuid.Max), planBatch},
-			reads: append(indexes, preferences, byAddress), sorts: sorts,
-		}
+	refs := []string{uuid.Nil.String()}
+	people := func(st statement, args []any, reads ...string) planned {
+		return planned{sql: sql(st), args: args, reads: append(reads, contacts, preferences, byAddress)}
+	}
+	plans["choices of users"] = people(choicesOfUsersSQL, []any{refs}, "users_ref")
+	plans["people by key"] = people(peopleByKeySQL, []any{[]string{tenant}, refs})
+	plans["people by address"] = people(peopleByAddressSQL, []any{[]string{"a"}, tenant}, "user_contacts_past")
+	plans["people in range"] = people(peopleInRangeSQL, []any{pgUUID(uuid.Nil), pgUUID(uuid.Nil)}, "users_ref")
+	plans["store choices"] = planned{
+		sql:   sql(storeChoicesSQL),
+		args:  choiceColumns.args([]NewChoice{{Choice: consent.Choice{Channel: "EMAIL", State: consent.Off}, Now: true}}),
+		reads: []string{"users_ref"},
+	}
+
+	period := []any{"", "", cursorTime(Cursor{}), storedTime(farFuture), planBatch}
+	plans["tenant's opt-outs"] = planned{
+		sql:   sql(tenantOptOutsSQL),
+		args:  append([]any{tenant}, period...),
+		reads: []string{contacts, "user_preferences_tenant_listed", "user_preferences_tenant_category_off"},
+	}
+	plans["all opt-outs"] = planned{
+		sql:   sql(allOptOutsSQL),
+		args:  append([]any{nil}, period...),
+		reads: []string{contacts, "user_preferences_listed", "user_preferences_category_off"},
 	}
 	reads := map[string][]string{
 		"events": {"outbox_events_pkey"}, "owners": {"job_owners_pkey", "delivery_reports_pkey"}, "reports": {"delivery_reports_pkey"},

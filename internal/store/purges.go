@@ -273,7 +273,6 @@ const (
 	purgeBatch   = 1000
 	walkBatch    = 5000
 	jobsStep     = "jobs"
-	usersStep    = "users"
 	contactsStep = "contacts"
 )
 
@@ -297,7 +296,7 @@ var purgeSteps = []purgeStep{
 		"{part}", "x.override and ",
 	), purgeBatch},
 	// Users precede their rows, because every writer of those rows locks the user.
-	{usersStep, register(byTenantTemplate, "{table}", "users", "{name}", "id", "{part}", ""), purgeBatch},
+	{"users", register(byTenantTemplate, "{table}", "users", "{name}", "id", "{part}", ""), purgeBatch},
 	{contactsStep, register(byUserTemplate,
 		"{table}", "user_contacts",
 		"{key}", "x.ref, x.channel, x.canonical",
@@ -433,26 +432,16 @@ func (s *Store) purgeRows(ctx context.Context, tx Querier, tenant string, step p
 	return read, nil
 }
 
-var (
-	nextUsersSQL    = register(`select x.ref::text from @users x where x.tenant = $1 order by x.id limit $2`)
-	nextContactsSQL = register(`select x.ref::text from @user_contacts x where x.tenant = $1 order by x.ref, x.channel, x.canonical limit $2`)
-)
+var nextContactsSQL = register(`select x.ref::text from @user_contacts x where x.tenant = $1 order by x.ref, x.channel, x.canonical limit $2`)
 
-// keepPurgedOptOuts keeps the opt-outs of the users or contacts that the step's next batch deletes. They are hashed only with the
-// contacts, when their users are gone and can add none.
+// keepPurgedOptOuts keeps the opt-outs of the contacts that the step's next batch deletes. Their users are gone by then, and can
+// add none.
 func (s *Store) keepPurgedOptOuts(ctx context.Context, tx Querier, tenant string, step purgeStep) error {
-	if step.name != usersStep && step.name != contactsStep {
+	if step.name != contactsStep {
 		return nil
 	}
 
-	next := nextUsersSQL
-	keep := s.KeepPastOptOuts
-	if step.name == contactsStep {
-		next = nextContactsSQL
-		keep = s.HashOptOutsOf
-	}
-
-	refs, err := collect(ctx, tx, s.sql(next), []any{tenant, step.limit}, pgx.RowTo[string])
+	refs, err := collect(ctx, tx, s.sql(nextContactsSQL), []any{tenant, step.limit}, pgx.RowTo[string])
 	if err != nil {
 		return err
 	}
@@ -460,7 +449,7 @@ func (s *Store) keepPurgedOptOuts(ctx context.Context, tx Querier, tenant string
 		return nil
 	}
 
-	return keep(ctx, tx, tenant, slices.Compact(refs)...)
+	return s.HashOptOutsOf(ctx, tx, tenant, slices.Compact(refs)...)
 }
 
 // The lock keeps reports and request events from adding rows for the jobs.

@@ -20,7 +20,7 @@ const (
 	RuleTenantLimits     Rules = 2
 	RuleWebhookEndpoints Rules = 4
 	RuleSenders          Rules = 16
-	RuleOptOuts          Rules = 32 // of users
+	RuleOptOuts          Rules = 32 // of users, including the entries of their past addresses
 	RuleBudgets          Rules = 64
 	RuleSignUpOptOuts    Rules = 128 // implies RuleOptOuts, because a worker may store them at any time
 )
@@ -36,11 +36,14 @@ const rulesSQL = `(select nullif(0
     + coalesce((select 4 from @tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from @tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from @notice_requests r, generate_series(1, (select 1))
-                         where ` + isWaitingSignUpSQL + ` order by array[r.tenant] limit 1)
+                         where ` + isUnreadSignUpSQL + ` order by array[r.tenant] limit 1)
                   from @notice_requests r, generate_series(1, (select 1))
                  where ` + isOptingOutSQL + ` order by array[r.tenant] limit 1),
-               (select 32 from @user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
-               (select 32 from @user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
+               (select 32 from @user_preferences r where not r.enabled and r.channel <> ''
+                 order by greatest(r.source_at, r.changed_at) limit 1),
+               (select 32 from @user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
+               (select (select 32 from @suppressions r order by r.address_hash limit 1)
+                  from @user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
     , 0))`
 
 var readRulesSQL = register(`select coalesce(` + rulesSQL + `, 0)`)

@@ -200,7 +200,8 @@ select count(*)
    and (q.status = {processing} or q.next_attempt_at <= statement_timestamp() + $2::bigint * interval '1 microsecond'
         or q.waits_for = 'fallback' and q.next_attempt_at <= statement_timestamp() + interval '1 second'
            and not exists (select from @notifications n where n.id = q.id
-                              and exists (select from @notification_queue p where p.id = n.fallback_for offset 0)))
+                              and exists (select from @notification_queue p where p.id = n.fallback_for offset 0))
+        or q.waits_for = '` + WaitsForOptOut + `' and not exists (select from @notice_requests r where ` + isUnreadSignUpSQL + `))
    and not ` + pausedSQL("q.channel") + `
    and (q.status = {processing} or q.channel || ' ' || (q.priority = {high})::text || ' ' || q.tenant <> all($3::text[])
         and q.channel || ' ' || (q.priority = {high})::text || ' ' || chr(10) <> all($3::text[])
@@ -210,7 +211,8 @@ select count(*)
     or exists (select from @groups g where g.sweep_after is not null)`)
 
 // DueSoon counts the channels' jobs that are claimed or due within d, and the jobs that expiry or a group's sweep may
-// still change. That includes a fallback that waits a second because its primary was locked while it ended.
+// still change. That includes a fallback that waits a second because its primary was locked while it ended, and a job that
+// waits for sign-ups that have been read since.
 // It omits paused tenants, the given full quotas, and jobs that need other hooks. It scans the whole queue, so use
 // it only in tests.
 func (s *Store) DueSoon(

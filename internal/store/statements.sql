@@ -570,6 +570,21 @@ select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.
   from (select coalesce((array_agg(p.tenant))[$2], $9::text), (array_agg(p.id))[$2] from page p) last
   left join counts on true;
 
+-- name: store.allOptOutsSQL
+select p.tenant, p.ref::text, p.at from (
+    (select p.tenant, p.ref, p.category, p.channel, greatest(p.source_at, p.changed_at) as at from "notifyq".user_preferences p
+      where p.channel <> '' and $1::text is null and not p.enabled and greatest(p.source_at, p.changed_at) between $4::timestamptz and $5::timestamptz
+      order by greatest(p.source_at, p.changed_at) desc)
+    union all
+    (select p.tenant, p.ref, p.category, '(all)', p.category_off_at from "notifyq".user_preferences p
+      where p.channel <> '' and $1::text is null and p.category <> '' and p.category_off_at between $4::timestamptz and $5::timestamptz
+      order by p.category_off_at desc)
+    order by at desc offset 0) p
+ where $3::text in ('', p.category)
+   and exists (select from "notifyq".user_contacts k where k.tenant = p.tenant and k.ref = p.ref and $2::text in ('', split_part(k.channel, '.', 1))
+                  and split_part(p.channel, '.', 1) in ('(all)', split_part(k.channel, '.', 1)) offset 0)
+ order by p.at desc fetch first ($6::bigint) rows with ties;
+
 -- name: store.allRecipientsSQL
 select n.id, n.recipient, n.recipient_key, coalesce(n.user_id, '') from "notifyq".notifications n;
 
@@ -825,11 +840,14 @@ select statement_timestamp(), (select nullif(0
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
+                 order by greatest(r.source_at, r.changed_at) limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
+               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
+                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
     , 0)), (select true from pg_advisory_xact_lock(hashtextextended('"notifyq". reports', 0)) where $1);
 
 -- name: store.beginSQL
@@ -1162,9 +1180,6 @@ with job as materialized (
 )
 select job.id, r.catch_up_until - job.from_end / r.per_second * interval '1 second' from job join reserved r on r.id = job.paced_by;
 
--- name: store.categoryOffSQL
-select max(p.category_off_at) from (select * from "notifyq".user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.category = $3 offset 0) p;
-
 -- name: store.changeOutcomesSQL
 with changed as materialized (
     select x.id, r.outcome, r.decided_by, case when not r.cancelled then r.reason when r.by_operator then 'cancel_requested'
@@ -1303,6 +1318,21 @@ select n.channel
  cross join lateral (select n.channel from "notifyq".notifications n where n.id = o.id offset 0) n
  where o.status = 2;
 
+-- name: store.choicesOfUsersSQL
+select u.tenant, u.ref, array(select concat_ws(chr(9), p.category, p.channel, case when (p.reset_at >= p.changed_at) is true then 'cleared' when p.enabled then 'on' else 'off' end,
+            round(extract(epoch from case when not (p.reset_at >= p.changed_at) is true then p.changed_at
+            else greatest(p.changed_at, case when p.enabled and p.source <> '' then p.source_at end, timestamptz '1970-01-01 00:00:00.000002Z') end) * 1000000),
+            case when p.source_at >= p.changed_at then coalesce(p.source, '') else '' end,
+            round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
+            coalesce(p.category_off_source, ''), round(extract(epoch from p.category_off_at) * 1000000)) from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref),
+       array(select concat_ws(chr(9), k.channel, k.device::text, (k.removed_at is not null)::text,
+                              case when (k.removed_at is null or not k.device and not exists (select from "notifyq".user_contacts o where o.canonical = k.canonical and o.tenant || '' = k.tenant
+                                  and o.channel || '' = k.channel and o.removed_at is null offset 0)) then '' else round(extract(epoch from k.removed_at) * 1000000)::text end,
+                              k.canonical)
+               from "notifyq".user_contacts k
+              where k.tenant = u.tenant and k.ref = u.ref and case when k.removed_at is null then false else not k.device end)
+  from (select u.* from unnest($1::text[]::uuid[]) x (ref), lateral (select u.tenant, u.ref from "notifyq".users u where u.ref = x.ref offset 0) u offset 0) u;
+
 -- name: store.claimByIDSQL
 with due as materialized (
     select l.channel, d.priority, d.next_attempt_at, d.id, d.location, d.whole
@@ -1358,11 +1388,14 @@ with due as materialized (
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
+                 order by greatest(r.source_at, r.changed_at) limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
+               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
+                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
@@ -1436,11 +1469,14 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
+                 order by greatest(r.source_at, r.changed_at) limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
+               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
+                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
@@ -1758,7 +1794,7 @@ select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.gro
                 select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
                  where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end, 0),
        exists (select from "notifyq".tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0),
-       n.inherits_priority is true, coalesce(n.last_error, ''), exists (select from "notifyq".user_categories c where c.name = n.category and c.definition ->> 'Sensitive' = 'true' offset 0)
+       n.inherits_priority is true, coalesce(n.last_error, ''), n.opt_outs_kept is true, exists (select from "notifyq".user_categories c where c.name = n.category and c.definition ->> 'Sensitive' = 'true' offset 0)
   from (select r.* from unnest($1::smallint[], $2::text[]) x (priority, from_tenant)
          cross join lateral (
              select * from "notifyq".notice_requests r
@@ -1831,11 +1867,14 @@ with due as materialized (
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
+                 order by greatest(r.source_at, r.changed_at) limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
+               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
+                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
@@ -1916,11 +1955,14 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
+                 order by greatest(r.source_at, r.changed_at) limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
+               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
+                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
@@ -1998,11 +2040,14 @@ with due as materialized (
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
+                 order by greatest(r.source_at, r.changed_at) limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
+               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
+                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
@@ -2083,11 +2128,14 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
+                 order by greatest(r.source_at, r.changed_at) limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
+               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
+                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
@@ -2173,11 +2221,14 @@ with due as materialized (
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
+                 order by greatest(r.source_at, r.changed_at) limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
+               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
+                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
@@ -2251,11 +2302,14 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
+                 order by greatest(r.source_at, r.changed_at) limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
+               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
+                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
@@ -2311,13 +2365,6 @@ update "notifyq".notifications n
    set fallback_state = nullif(n.fallback_state, 'overdue'),
        fallback_after_us = case when n.fallback_for is not null then coalesce(n.fallback_after_us, 0) end
  where n.id = any($1::uuid[]);
-
--- name: store.clearPreferenceSQL
-update "notifyq".user_preferences p set enabled = true, changed_at = 'epoch', reset_at = 'epoch',
-       source = '', source_at = coalesce($5::timestamptz, statement_timestamp())
- where p.tenant = $1 and p.ref = $2::uuid and p.category = $3 and p.channel = $4 and coalesce(p.changed_at < $5::timestamptz, not p.enabled)
-   and not (p.enabled and ((p.reset_at >= p.changed_at) is true))
-returning true;
 
 -- name: store.clockTimeSQL
 select clock_timestamp();
@@ -2386,9 +2433,8 @@ select count(*), statement_timestamp(), coalesce(max((tenant || chr(1) || id::te
 update "notifyq".suppressions s set refused = null where s.id = any($1::uuid[]) and s.refused;
 
 -- name: store.contactsSinceSQL
-select k.canonical, k.tenant, k.channel, k.registered_at, k.ref, u.id
-  from (select * from "notifyq".user_contacts k where k.canonical = any($1::text[]) offset 0) k
- cross join lateral (select u.id from "notifyq".users u where u.ref = k.ref offset 0) u;
+select k.canonical, k.tenant, k.channel, k.registered_at, k.ref, coalesce((select u.id from "notifyq".users u where u.ref = k.ref), '')
+  from (select * from "notifyq".user_contacts k where k.canonical = any($1::text[]) offset 0) k;
 
 -- name: store.contentSizesSQL
 select h.hash, octet_length(c.data)
@@ -2646,12 +2692,6 @@ select id, case when (select row_security_active('"notifyq".notifications') or r
                  or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
                  or row_security_active('"notifyq".category_usage')) then 'wait' else 'lost' end, statement_timestamp() + interval '10 seconds', false
   from fallbacks where lost;
-
--- name: store.declaredChannelsSQL
-select lower(c.name collate "C"), x.channel
-  from (select * from "notifyq".user_categories c order by c.name offset 0) c, jsonb_path_query(c.definition, '$.Via[*]') v,
-       unnest(array[v ->> 'Channel', v ->> 'Fallback']) x (channel)
- where x.channel <> '';
 
 -- name: store.deferSQL
 with back as (
@@ -3298,7 +3338,8 @@ select count(*)
    and (q.status = 1 or q.next_attempt_at <= statement_timestamp() + $2::bigint * interval '1 microsecond'
         or q.waits_for = 'fallback' and q.next_attempt_at <= statement_timestamp() + interval '1 second'
            and not exists (select from "notifyq".notifications n where n.id = q.id
-                              and exists (select from "notifyq".notification_queue p where p.id = n.fallback_for offset 0)))
+                              and exists (select from "notifyq".notification_queue p where p.id = n.fallback_for offset 0))
+        or q.waits_for = 'opt_out' and not exists (select from "notifyq".notice_requests r where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null))
    and not exists (select from "notifyq".channel_states c where c.channel between split_part(q.channel, '.', 1) and q.channel and starts_with(q.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
    and (q.status = 1 or q.channel || ' ' || (q.priority = 3)::text || ' ' || q.tenant <> all($3::text[])
         and q.channel || ' ' || (q.priority = 3)::text || ' ' || chr(10) <> all($3::text[])
@@ -4687,9 +4728,6 @@ select w.id, p.id, '', w.tenant, w.channel, '', false
  cross join lateral (select w.id, w.tenant, w.channel from "notifyq".job_owners w
                       where w.provider_id_hash = sha256(convert_to(p.id, 'UTF8')) offset 0) w;
 
--- name: store.findOptingOutUsersSQL
-select f.of_tenant, f.ids, f.requests::text[] from "notifyq".find_opting_out_users($1::text[], $2::text[]) f;
-
 -- name: store.findRequestsOfAll
 select r.id from "notifyq".notice_requests r
  where $1::text is null and coalesce(r.created_at < $2::timestamptz, true)
@@ -4710,6 +4748,9 @@ select q.id, case when q.status = 0 and q.expires_at is null and q.on_ambiguous 
                 select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
                  where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true) from "notifyq".notifications n where n.id = q.id) end is true
   from "notifyq".notification_queue q where q.id > $1 order by q.id limit $2;
+
+-- name: store.findUnreadOptOutsSQL
+select f.n - 1 from "notifyq".find_unread_opt_outs($1::text[], $2::text[]) f (n);
 
 -- name: store.findUnsentMailOfAll
 with page as materialized (
@@ -5372,7 +5413,8 @@ select pg_catalog.pg_advisory_lock_shared($1), set_config('notifyq.worker', $1::
  where pg_catalog.to_regclass('pg_catalog.pg_dist_node') is null;
 
 -- name: store.holdNoticeSQL
-update "notifyq".notice_requests r set postponed = true, next_attempt_at = t.due, new_users = case when not $2::boolean then r.new_users end
+update "notifyq".notice_requests r set postponed = true, next_attempt_at = t.due, new_users = case when not $2::boolean then r.new_users end,
+       opt_outs_kept = case when $3::boolean then true else r.opt_outs_kept end
   from (select case when exists (
                select from "notifyq".database_origins o where o.copied_at is not null and o.decision is null
                 order by o.database_oid, o.table_oid for share skip locked) then 'infinity' else statement_timestamp() + interval '1 second' end as due offset 0) t where r.id = $1;
@@ -5544,11 +5586,14 @@ with clock as materialized (
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
+                 order by greatest(r.source_at, r.changed_at) limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
+               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
+                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
     , 0)) as rules
 ), queued as (
     insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
@@ -5601,11 +5646,14 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
+                 order by greatest(r.source_at, r.changed_at) limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
+               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
+                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
     , 0)) as rules
 ), queued_rows (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until, first_attempt_at, subqueue) as materialized (
     select * from (select id, tenant, channel, priority, greatest(scheduled_at, created_at), expires_at, max_attempts, on_ambiguous,
@@ -6392,7 +6440,8 @@ select set_config('notifyq.datestyle', current_setting('datestyle'), true),
 update "notifyq".notice_requests r
    set outcome = k.outcome, ended_at = k.ended_at, next_attempt_at = k.next_attempt_at, postponed = $5::bigint > 0, last_error = $4,
        failures = r.failures + $6::boolean::int, new_users = case when not $7::boolean then r.new_users end,
-       options = case when $8::boolean then jsonb_build_object('erased', true) else r.options end
+       options = case when $8::boolean then jsonb_build_object('erased', true) else r.options end,
+       opt_outs_kept = case when $9::boolean then true else r.opt_outs_kept end
   from (select r.id, nullif($3::text, '') as outcome, case when $3::text <> '' then statement_timestamp() end as ended_at,
                case when $5::bigint = 0 then r.next_attempt_at
                     when not $6::boolean and $5::bigint * interval '1 microsecond' > interval '15 seconds' and not exists (
@@ -6405,20 +6454,6 @@ update "notifyq".notice_requests r
          where r.id = $1 and r.next_attempt_at + interval '0' = $2 and r.outcome is null
            for update skip locked) k
  where r.id = any(array[k.id]);
-
--- name: store.keepOptOutsSQL
-with kept as materialized (
-    select u.tenant, u.ref, x.category, x.channel, x.at
-      from (select x.ref::uuid as ref, x.category, x.channel, max(x.at::timestamptz) as at
-              from unnest($1::text[], $2::text[], $3::text[], $4::text[]) x (ref, category, channel, at) group by 1, 2, 3 order by 1, 2, 3) x
-     cross join lateral (select u.tenant, u.ref from "notifyq".users u where u.ref = x.ref and not u.erasing for key share) u
-)
-insert into "notifyq".user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at)
-select k.tenant, k.ref, k.category, k.channel, false, k.at, 'address'::text, k.at from kept k
-on conflict (tenant, ref, category, channel) do update
-   set enabled = false, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at
- where p.changed_at < excluded.changed_at
-returning 1;
 
 -- name: store.keepOwnersSQL
 insert into "notifyq".job_owners (id, finished_at, tenant, channel, category)
@@ -6788,9 +6823,6 @@ select c.id from "notifyq".contents c
     select from "notifyq".notifications n where n.on_ambiguous >= 4 and (n.payload -> 'contents')::jsonb ? c.hash offset 0)
    for update of c skip locked;
 
--- name: store.lockUserForResetSQL
-select statement_timestamp() from "notifyq".users u where u.ref = $1::uuid and not u.erasing for key share;
-
 -- name: store.loggedDeliverySQL
 select e.id, e.event_id, e.job_id, e.topic, num_nonnulls(e.published_at, e.parked_at, e.parked_at), e.failure_count, coalesce(e.parked_reason, ''), coalesce(e.last_error, ''),
        e.created_at, case when e.claim_token is null and e.deferred_for is null and num_nonnulls(e.published_at, e.parked_at, e.parked_at) = 0 then nullif(e.next_attempt_at, 'infinity') end,
@@ -7030,9 +7062,6 @@ update "notifyq".holds h set wide = false
 -- name: store.nextContactsSQL
 select x.ref::text from "notifyq".user_contacts x where x.tenant = $1 order by x.ref, x.channel, x.canonical limit $2;
 
--- name: store.nextUsersSQL
-select x.ref::text from "notifyq".users x where x.tenant = $1 order by x.id limit $2;
-
 -- name: store.nextWaitlistCheckSQL
 select (extract(epoch from u.used_at - statement_timestamp()) * 1000000)::bigint from "notifyq".category_usage u
  where u.limit_key = '00000000-0000-0000-0000-000000000000' and isfinite(u.used_at) order by u.limit_key, u.used_at limit 1;
@@ -7205,210 +7234,30 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
          order by k.idempotency_key limit 1))
    and ($5 is null or greatest(o.finished_at, case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end) > $5);
 
--- name: store.optOutsByAddressSQL
-select * from (
-    select x.id, p.ref, p.tenant, k.channel, k.canonical, k.device, p.category,
-           case when p.whole then k.channel else p.channel end as chosen, p.at as changed_at, x.later
-      from (select * from "notifyq".user_contacts k where k.canonical = any($1::text[]) offset 0) k
-     cross join lateral (
-        select p.*, w.whole, case when w.whole then p.category_off_at else p.changed_at end as at
-          from "notifyq".user_preferences p, (values (false), (true)) w (whole) where p.tenant = k.tenant and p.ref = k.ref offset 0) p
-     cross join lateral (
-        select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
-                   concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
-                   'UTF8')), 1, 6), 'hex')::uuid as id,
-               array(select o.category from "notifyq".user_preferences o
-                      where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
-                        and starts_with(k.channel || '.', o.channel || '.')) as later
-        offset 0) x
-     where $1::text[] is not null and 
-case when p.whole then p.at is not null and not exists (
-         select from "notifyq".user_preferences o
-          where o.tenant = p.tenant and o.ref = p.ref and o.category = p.category
-            and ((o.category_off_at, o.channel) > (p.at, p.channel)
-                 or not o.enabled and (o.changed_at > p.at or (o.reset_at >= o.changed_at) is not true)
-                    and starts_with(k.channel || '.', o.channel || '.')) offset 0)
-     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category <> all(x.later)
-       and (k.removed_at is null or not k.device and not exists (
-               select from "notifyq".user_contacts o
-                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))
-       and coalesce(p.tenant = $2::text, true) and $3::text in ('', k.channel) and $4::text in ('', p.category)
-       and p.at >= $5::timestamptz and (p.at, x.id) < ($6::timestamptz, $7::uuid)
-     order by p.at desc fetch first ($8::bigint) rows with ties
-) e order by e.changed_at desc, e.id desc limit $8::bigint;
-
--- name: store.optOutsByIDSQL
-select * from (
-    select x.id, p.ref, p.tenant, k.channel, k.canonical, k.device, p.category,
-           case when p.whole then k.channel else p.channel end as chosen, p.at as changed_at, x.later
-      from (select u.tenant, u.ref from "notifyq".users u where u.ref between ($1::text[])[1]::uuid and ($1::text[])[2]::uuid offset 0) u
-     cross join lateral (select * from "notifyq".user_contacts k where k.tenant = u.tenant and k.ref = u.ref offset 0) k
-     cross join lateral (
-        select p.*, w.whole, case when w.whole then p.category_off_at else p.changed_at end as at
-          from "notifyq".user_preferences p, (values (false), (true)) w (whole) where p.tenant = k.tenant and p.ref = k.ref offset 0) p
-     cross join lateral (
-        select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
-                   concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
-                   'UTF8')), 1, 6), 'hex')::uuid as id,
-               array(select o.category from "notifyq".user_preferences o
-                      where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
-                        and starts_with(k.channel || '.', o.channel || '.')) as later
-        offset 0) x
-     where $1::text[] is not null and 
-case when p.whole then p.at is not null and not exists (
-         select from "notifyq".user_preferences o
-          where o.tenant = p.tenant and o.ref = p.ref and o.category = p.category
-            and ((o.category_off_at, o.channel) > (p.at, p.channel)
-                 or not o.enabled and (o.changed_at > p.at or (o.reset_at >= o.changed_at) is not true)
-                    and starts_with(k.channel || '.', o.channel || '.')) offset 0)
-     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category <> all(x.later)
-       and (k.removed_at is null or not k.device and not exists (
-               select from "notifyq".user_contacts o
-                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))
-       and coalesce(p.tenant = $2::text, true) and $3::text in ('', k.channel) and $4::text in ('', p.category)
-       and p.at >= $5::timestamptz and (p.at, x.id) < ($6::timestamptz, $7::uuid)
-     order by p.at desc fetch first ($8::bigint) rows with ties
-) e order by e.changed_at desc, e.id desc limit $8::bigint;
-
--- name: store.optOutsByTenantSQL
-select * from (
-    select x.id, p.ref, p.tenant, k.channel, k.canonical, k.device, p.category,
-           case when p.whole then k.channel else p.channel end as chosen, p.at as changed_at, x.later
-      from (
-        (select p.*, false as whole, p.changed_at as at from "notifyq".user_preferences p
-          where p.tenant = $2::text and not p.enabled and p.changed_at between $5::timestamptz and $6::timestamptz order by p.changed_at desc)
-        union all
-        (select p.*, true, p.category_off_at from "notifyq".user_preferences p
-          where p.tenant = $2::text and p.category <> '' and p.category_off_at between $5::timestamptz and $6::timestamptz
-          order by p.category_off_at desc)
-        order by at desc offset 0) p
-     cross join lateral (select * from "notifyq".user_contacts k where k.tenant = p.tenant and k.ref = p.ref offset 0) k
-     cross join lateral (
-        select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
-                   concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
-                   'UTF8')), 1, 6), 'hex')::uuid as id,
-               array(select o.category from "notifyq".user_preferences o
-                      where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
-                        and starts_with(k.channel || '.', o.channel || '.')) as later
-        offset 0) x
-     where $1::text[] is not null and 
-case when p.whole then p.at is not null and not exists (
-         select from "notifyq".user_preferences o
-          where o.tenant = p.tenant and o.ref = p.ref and o.category = p.category
-            and ((o.category_off_at, o.channel) > (p.at, p.channel)
-                 or not o.enabled and (o.changed_at > p.at or (o.reset_at >= o.changed_at) is not true)
-                    and starts_with(k.channel || '.', o.channel || '.')) offset 0)
-     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category <> all(x.later)
-       and (k.removed_at is null or not k.device and not exists (
-               select from "notifyq".user_contacts o
-                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))
-       and coalesce(p.tenant = $2::text, true) and $3::text in ('', k.channel) and $4::text in ('', p.category)
-       and p.at >= $5::timestamptz and (p.at, x.id) < ($6::timestamptz, $7::uuid)
-     order by p.at desc fetch first ($8::bigint) rows with ties
-) e order by e.changed_at desc, e.id desc limit $8::bigint;
-
--- name: store.optOutsByTimeSQL
-select * from (
-    select x.id, p.ref, p.tenant, k.channel, k.canonical, k.device, p.category,
-           case when p.whole then k.channel else p.channel end as chosen, p.at as changed_at, x.later
-      from (
-        (select p.*, false as whole, p.changed_at as at from "notifyq".user_preferences p
-          where p.channel <> '' and not p.enabled and p.changed_at between $5::timestamptz and $6::timestamptz order by p.changed_at desc)
-        union all
-        (select p.*, true, p.category_off_at from "notifyq".user_preferences p
-          where p.channel <> '' and p.category <> '' and p.category_off_at between $5::timestamptz and $6::timestamptz
-          order by p.category_off_at desc)
-        order by at desc offset 0) p
-     cross join lateral (select * from "notifyq".user_contacts k where k.tenant = p.tenant and k.ref = p.ref offset 0) k
-     cross join lateral (
-        select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
-                   concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
-                   'UTF8')), 1, 6), 'hex')::uuid as id,
-               array(select o.category from "notifyq".user_preferences o
-                      where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
-                        and starts_with(k.channel || '.', o.channel || '.')) as later
-        offset 0) x
-     where $1::text[] is not null and 
-case when p.whole then p.at is not null and not exists (
-         select from "notifyq".user_preferences o
-          where o.tenant = p.tenant and o.ref = p.ref and o.category = p.category
-            and ((o.category_off_at, o.channel) > (p.at, p.channel)
-                 or not o.enabled and (o.changed_at > p.at or (o.reset_at >= o.changed_at) is not true)
-                    and starts_with(k.channel || '.', o.channel || '.')) offset 0)
-     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category <> all(x.later)
-       and (k.removed_at is null or not k.device and not exists (
-               select from "notifyq".user_contacts o
-                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))
-       and coalesce(p.tenant = $2::text, true) and $3::text in ('', k.channel) and $4::text in ('', p.category)
-       and p.at >= $5::timestamptz and (p.at, x.id) < ($6::timestamptz, $7::uuid)
-     order by p.at desc fetch first ($8::bigint) rows with ties
-) e order by e.changed_at desc, e.id desc limit $8::bigint;
-
--- name: store.optOutsByUserSQL
-select * from (
-    select x.id, p.ref, p.tenant, k.channel, k.canonical, k.device, p.category,
-           case when p.whole then k.channel else p.channel end as chosen, p.at as changed_at, x.later
-      from unnest($1::text[]::uuid[]) u (ref)
-     cross join lateral (select * from "notifyq".user_contacts k where k.tenant = $2::text and k.ref = u.ref offset 0) k
-     cross join lateral (
-        select p.*, w.whole, case when w.whole then p.category_off_at else p.changed_at end as at
-          from "notifyq".user_preferences p, (values (false), (true)) w (whole) where p.tenant = k.tenant and p.ref = k.ref offset 0) p
-     cross join lateral (
-        select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
-                   concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
-                   'UTF8')), 1, 6), 'hex')::uuid as id,
-               array(select o.category from "notifyq".user_preferences o
-                      where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
-                        and starts_with(k.channel || '.', o.channel || '.')) as later
-        offset 0) x
-     where $1::text[] is not null and 
-case when p.whole then p.at is not null and not exists (
-         select from "notifyq".user_preferences o
-          where o.tenant = p.tenant and o.ref = p.ref and o.category = p.category
-            and ((o.category_off_at, o.channel) > (p.at, p.channel)
-                 or not o.enabled and (o.changed_at > p.at or (o.reset_at >= o.changed_at) is not true)
-                    and starts_with(k.channel || '.', o.channel || '.')) offset 0)
-     else not p.enabled and not ((p.reset_at >= p.changed_at) is true) and starts_with(k.channel || '.', p.channel || '.') end and p.category <> all(x.later)
-       and (k.removed_at is null or not k.device and not exists (
-               select from "notifyq".user_contacts o
-                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))
-       and coalesce(p.tenant = $2::text, true) and $3::text in ('', k.channel) and $4::text in ('', p.category)
-       and p.at >= $5::timestamptz and (p.at, x.id) < ($6::timestamptz, $7::uuid)
-     order by p.at desc fetch first ($8::bigint) rows with ties
-) e order by e.changed_at desc, e.id desc limit $8::bigint;
-
--- name: store.optingOutTenantsSQL
-select x.tenant from unnest($1::text[]) x (tenant)
- where exists (select from "notifyq".notice_requests r where array[r.tenant] = array[x.tenant] and jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') offset 0)
-   and exists (select from "notifyq".notice_requests r where array[r.tenant] = array[x.tenant] and r.ended_at is null and jsonb_typeof(r.new_users) = 'array' offset 0);
-
 -- name: store.optingOutUserSQL
-select e.tenant, e.id, u.ref,
-       (select jsonb_agg(o.value || jsonb_build_object('writtenAt', x.value -> 'at'))
-          from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> array['entry', 'preferences'], 'null')) o
+select e.tenant,
+       (select jsonb_agg(o.value) from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value -> 'preferences', 'null')) o
          where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
                    select lower(c.name collate "C") from "notifyq".user_categories c order by c.name))))::text,
        case when u.ref is null
             then (select jsonb_agg(jsonb_build_object('channel', a.key, 'address', a.value))
-                    from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> array['entry', 'addresses'], 'null')) a
+                    from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value -> 'addresses', 'null')) a
                    where a.value <> '')
-            else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address, 'device', k.device))
-                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and (k.removed_at is null or not k.device and not exists (
-               select from "notifyq".user_contacts o
-                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)))
+            else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address))
+                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (select from "notifyq".user_contacts o where o.canonical = k.canonical and o.tenant || '' = k.tenant
+                                  and o.channel || '' = k.channel and o.removed_at is null offset 0)))
        end::text,
-       (select jsonb_agg(jsonb_build_object('category', p.category, 'channel', p.channel, 'until', w.until,
-                                            'optIn', p.enabled and p.changed_at > 'epoch'))
-          from "notifyq".user_preferences p, lateral (select 
-case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
-     when ((p.reset_at >= p.changed_at) is true) then coalesce(nullif(greatest(p.source_at, p.changed_at), 'epoch'), timestamptz '9999-12-31Z') end) w (until)
-         where p.tenant = e.tenant and p.ref = u.ref and w.until is not null)::text,
-       case when u.ref is null then e.entries::text end
-  from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(jsonb_build_object('entry', d.entry, 'at', d.at, 'waitsSince', d.since)) as entries
-          from (select r.tenant, u.value as entry, max(r.created_at) as at, min(r.created_at) filter (where r.ended_at is null) as since
+       array(select concat_ws(chr(9), p.category, p.channel, case when (p.reset_at >= p.changed_at) is true then 'cleared' when p.enabled then 'on' else 'off' end,
+            round(extract(epoch from case when not (p.reset_at >= p.changed_at) is true then p.changed_at
+            else greatest(p.changed_at, case when p.enabled and p.source <> '' then p.source_at end, timestamptz '1970-01-01 00:00:00.000002Z') end) * 1000000),
+            case when p.source_at >= p.changed_at then coalesce(p.source, '') else '' end,
+            round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
+            coalesce(p.category_off_source, ''), round(extract(epoch from p.category_off_at) * 1000000)) from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref)
+  from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(d.entry) as entries
+          from (select r.tenant, u.value as entry, max(r.created_at) as at
                   from (
 select r.* from unnest($3::text[]::uuid[]) x (id),
-       lateral (select r.tenant, r.created_at, r.ended_at, r.new_users from "notifyq".notice_requests r where r.id = x.id offset 0) r
+       lateral (select r.tenant, r.created_at, r.new_users from "notifyq".notice_requests r where r.id = x.id offset 0) r
  where r.tenant = $1::text offset 0) r,
                        jsonb_array_elements(r.new_users) u
                  where $2::text[] is null or u.value ->> 'id' = any($2::text[])
@@ -7416,34 +7265,31 @@ select r.* from unnest($3::text[]::uuid[]) x (id),
          where not exists (select from "notifyq".tenant_purges p where p.tenant = d.tenant and p.started_at >= d.at offset 0)
          group by 1, 2
         having bool_or(jsonb_contains(d.entry, jsonb_build_object('preferences', jsonb_build_array(jsonb_build_object('enabled', false)))))) e
-  left join lateral (select u.ref from "notifyq".users u where u.tenant = e.tenant and u.id = e.id and not u.erasing offset 0) u on true
+  left join lateral (select u.tenant, u.ref from "notifyq".users u where u.tenant = e.tenant and u.id = e.id and not u.erasing offset 0) u on true
  where not exists (select from "notifyq".tenant_limits l where l.tenant = e.tenant and num_nonnulls(l.moved_at) = 1 offset 0);
 
 -- name: store.optingOutUsersSQL
-select e.tenant, e.id, u.ref,
-       (select jsonb_agg(o.value || jsonb_build_object('writtenAt', x.value -> 'at'))
-          from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> array['entry', 'preferences'], 'null')) o
+select e.tenant,
+       (select jsonb_agg(o.value) from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value -> 'preferences', 'null')) o
          where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
                    select lower(c.name collate "C") from "notifyq".user_categories c order by c.name))))::text,
        case when u.ref is null
             then (select jsonb_agg(jsonb_build_object('channel', a.key, 'address', a.value))
-                    from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> array['entry', 'addresses'], 'null')) a
+                    from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value -> 'addresses', 'null')) a
                    where a.value <> '')
-            else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address, 'device', k.device))
-                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and (k.removed_at is null or not k.device and not exists (
-               select from "notifyq".user_contacts o
-                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)))
+            else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address))
+                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (select from "notifyq".user_contacts o where o.canonical = k.canonical and o.tenant || '' = k.tenant
+                                  and o.channel || '' = k.channel and o.removed_at is null offset 0)))
        end::text,
-       (select jsonb_agg(jsonb_build_object('category', p.category, 'channel', p.channel, 'until', w.until,
-                                            'optIn', p.enabled and p.changed_at > 'epoch'))
-          from "notifyq".user_preferences p, lateral (select 
-case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
-     when ((p.reset_at >= p.changed_at) is true) then coalesce(nullif(greatest(p.source_at, p.changed_at), 'epoch'), timestamptz '9999-12-31Z') end) w (until)
-         where p.tenant = e.tenant and p.ref = u.ref and w.until is not null)::text,
-       case when u.ref is null then e.entries::text end
-  from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(jsonb_build_object('entry', d.entry, 'at', d.at, 'waitsSince', d.since)) as entries
-          from (select r.tenant, u.value as entry, max(r.created_at) as at, min(r.created_at) filter (where r.ended_at is null) as since
-                  from (select r.tenant, r.created_at, r.ended_at, r.new_users from "notifyq".notice_requests r
+       array(select concat_ws(chr(9), p.category, p.channel, case when (p.reset_at >= p.changed_at) is true then 'cleared' when p.enabled then 'on' else 'off' end,
+            round(extract(epoch from case when not (p.reset_at >= p.changed_at) is true then p.changed_at
+            else greatest(p.changed_at, case when p.enabled and p.source <> '' then p.source_at end, timestamptz '1970-01-01 00:00:00.000002Z') end) * 1000000),
+            case when p.source_at >= p.changed_at then coalesce(p.source, '') else '' end,
+            round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
+            coalesce(p.category_off_source, ''), round(extract(epoch from p.category_off_at) * 1000000)) from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref)
+  from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(d.entry) as entries
+          from (select r.tenant, u.value as entry, max(r.created_at) as at
+                  from (select r.tenant, r.created_at, r.new_users from "notifyq".notice_requests r
                          where $1::text is null and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
                        jsonb_array_elements(r.new_users) u
                  where $2::text[] is null or u.value ->> 'id' = any($2::text[])
@@ -7451,7 +7297,7 @@ case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
          where not exists (select from "notifyq".tenant_purges p where p.tenant = d.tenant and p.started_at >= d.at offset 0)
          group by 1, 2
         having bool_or(jsonb_contains(d.entry, jsonb_build_object('preferences', jsonb_build_array(jsonb_build_object('enabled', false)))))) e
-  left join lateral (select u.ref from "notifyq".users u where u.tenant = e.tenant and u.id = e.id and not u.erasing offset 0) u on true
+  left join lateral (select u.tenant, u.ref from "notifyq".users u where u.tenant = e.tenant and u.id = e.id and not u.erasing offset 0) u on true
  where not exists (select from "notifyq".tenant_limits l where l.tenant = e.tenant and num_nonnulls(l.moved_at) = 1 offset 0);
 
 -- name: store.orderInUseSQL
@@ -7593,11 +7439,6 @@ select e.id, e.job_id, e.status, e.topic, e.key, e.endpoint, e.parked_reason, e.
        e.parked_at
   from "notifyq".outbox_events e where e.parked_at is not null and e.id > $1 order by e.id limit $2;
 
--- name: store.pastAddressesSQL
-select k.canonical from unnest($2::text[]::uuid[]) u (ref)
- cross join lateral (select * from "notifyq".user_contacts k where k.tenant = $1 and k.ref = u.ref offset 0) k
- where k.removed_at is not null and not k.device;
-
 -- name: store.pauseGroupSQL
 insert into "notifyq".groups as g (tenant, name, paused_at) values ($1, $2, statement_timestamp())
 on conflict (tenant, name) do update set paused_at = excluded.paused_at where g.paused_at is null
@@ -7612,6 +7453,55 @@ select c.channel from "notifyq".channel_states c where c.paused_at is not null o
 
 -- name: store.pendingTestsSQL
 select count(*) from "notifyq".webhook_deliveries e where e.endpoint_id = $1 and e.topic = 'webhook.test' and num_nonnulls(e.published_at, e.parked_at) = 0;
+
+-- name: store.peopleByAddressSQL
+select u.tenant, u.ref, array(select concat_ws(chr(9), p.category, p.channel, case when (p.reset_at >= p.changed_at) is true then 'cleared' when p.enabled then 'on' else 'off' end,
+            round(extract(epoch from case when not (p.reset_at >= p.changed_at) is true then p.changed_at
+            else greatest(p.changed_at, case when p.enabled and p.source <> '' then p.source_at end, timestamptz '1970-01-01 00:00:00.000002Z') end) * 1000000),
+            case when p.source_at >= p.changed_at then coalesce(p.source, '') else '' end,
+            round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
+            coalesce(p.category_off_source, ''), round(extract(epoch from p.category_off_at) * 1000000)) from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref),
+       array(select concat_ws(chr(9), k.channel, k.device::text, (k.removed_at is not null)::text,
+                              case when (k.removed_at is null or not k.device and not exists (select from "notifyq".user_contacts o where o.canonical = k.canonical and o.tenant || '' = k.tenant
+                                  and o.channel || '' = k.channel and o.removed_at is null offset 0)) then '' else round(extract(epoch from k.removed_at) * 1000000)::text end,
+                              k.canonical)
+               from "notifyq".user_contacts k
+              where k.tenant = u.tenant and k.ref = u.ref and case when k.removed_at is null then true else not k.device end)
+  from (select distinct k.tenant, k.ref from (select k.tenant, k.ref from "notifyq".user_contacts k where k.canonical = any($1::text[]) offset 0) k
+          where coalesce(k.tenant = $2::text, true)
+            and (exists (select from "notifyq".user_preferences p where p.tenant = k.tenant and p.ref = k.ref offset 0)
+                 or exists (select from "notifyq".user_contacts o
+                             where o.tenant = k.tenant and o.ref = k.ref and o.removed_at is not null and not o.device offset 0)) offset 0) u;
+
+-- name: store.peopleByKeySQL
+select u.tenant, u.ref, array(select concat_ws(chr(9), p.category, p.channel, case when (p.reset_at >= p.changed_at) is true then 'cleared' when p.enabled then 'on' else 'off' end,
+            round(extract(epoch from case when not (p.reset_at >= p.changed_at) is true then p.changed_at
+            else greatest(p.changed_at, case when p.enabled and p.source <> '' then p.source_at end, timestamptz '1970-01-01 00:00:00.000002Z') end) * 1000000),
+            case when p.source_at >= p.changed_at then coalesce(p.source, '') else '' end,
+            round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
+            coalesce(p.category_off_source, ''), round(extract(epoch from p.category_off_at) * 1000000)) from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref),
+       array(select concat_ws(chr(9), k.channel, k.device::text, (k.removed_at is not null)::text,
+                              case when (k.removed_at is null or not k.device and not exists (select from "notifyq".user_contacts o where o.canonical = k.canonical and o.tenant || '' = k.tenant
+                                  and o.channel || '' = k.channel and o.removed_at is null offset 0)) then '' else round(extract(epoch from k.removed_at) * 1000000)::text end,
+                              k.canonical)
+               from "notifyq".user_contacts k
+              where k.tenant = u.tenant and k.ref = u.ref and case when k.removed_at is null then true else not k.device end)
+  from (select * from unnest($1::text[], $2::text[]::uuid[]) x (tenant, ref) offset 0) u;
+
+-- name: store.peopleInRangeSQL
+select u.tenant, u.ref, array(select concat_ws(chr(9), p.category, p.channel, case when (p.reset_at >= p.changed_at) is true then 'cleared' when p.enabled then 'on' else 'off' end,
+            round(extract(epoch from case when not (p.reset_at >= p.changed_at) is true then p.changed_at
+            else greatest(p.changed_at, case when p.enabled and p.source <> '' then p.source_at end, timestamptz '1970-01-01 00:00:00.000002Z') end) * 1000000),
+            case when p.source_at >= p.changed_at then coalesce(p.source, '') else '' end,
+            round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
+            coalesce(p.category_off_source, ''), round(extract(epoch from p.category_off_at) * 1000000)) from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref),
+       array(select concat_ws(chr(9), k.channel, k.device::text, (k.removed_at is not null)::text,
+                              case when (k.removed_at is null or not k.device and not exists (select from "notifyq".user_contacts o where o.canonical = k.canonical and o.tenant || '' = k.tenant
+                                  and o.channel || '' = k.channel and o.removed_at is null offset 0)) then '' else round(extract(epoch from k.removed_at) * 1000000)::text end,
+                              k.canonical)
+               from "notifyq".user_contacts k
+              where k.tenant = u.tenant and k.ref = u.ref and case when k.removed_at is null then true else not k.device end)
+  from (select u.tenant, u.ref from "notifyq".users u where u.ref between $1::uuid and $2::uuid offset 0) u;
 
 -- name: store.placeDigestsSQL
 update "notifyq".notification_queue q set next_attempt_at = d.due
@@ -8516,7 +8406,7 @@ select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.gro
                 select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
                  where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end, 0),
        exists (select from "notifyq".tenant_purges p where p.tenant = n.tenant and p.started_at >= n.created_at offset 0),
-       n.inherits_priority is true, coalesce(n.last_error, ''), exists (select from "notifyq".user_categories c where c.name = n.category and c.definition ->> 'Sensitive' = 'true' offset 0)
+       n.inherits_priority is true, coalesce(n.last_error, ''), n.opt_outs_kept is true, exists (select from "notifyq".user_categories c where c.name = n.category and c.definition ->> 'Sensitive' = 'true' offset 0)
   from unnest($1::text[]) x (id) cross join lateral (select * from "notifyq".notice_requests r where r.id = x.id::uuid offset 0) n;
 
 -- name: store.readRulesSQL
@@ -8527,11 +8417,14 @@ select coalesce((select nullif(0
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
+                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
+                 order by greatest(r.source_at, r.changed_at) limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
+               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
+                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
     , 0)), 0);
 
 -- name: store.readsOriginSQL
@@ -10096,14 +9989,6 @@ with reserved as (
 )
 select (extract(epoch from r.next_start - statement_timestamp()) * 1000000)::bigint - $2 from reserved r;
 
--- name: store.resetPreferenceSQL
-insert into "notifyq".user_preferences as p (tenant, ref, category, channel, enabled, changed_at, reset_at)
-values ($1::text, $2::uuid, $3::text, $4::text, false, $7::timestamptz, $7::timestamptz)
-on conflict (tenant, ref, category, channel) do update set enabled = false, changed_at = excluded.changed_at, reset_at = excluded.reset_at
- where p.changed_at < excluded.changed_at
-   and (p.changed_at <= $6::timestamptz or not ((p.reset_at >= p.changed_at) is true) and (not p.enabled or $5::timestamptz is not null))
-returning true;
-
 -- name: store.restaggerSQL
 with waiting as materialized (
     select q.id, q.next_attempt_at as due, q.last_redriven_at
@@ -10993,9 +10878,9 @@ update "notifyq".notification_queue q set next_attempt_at = w.due
 select coalesce(min(jsonb_path_query_first(w.settings, '$[*].jobRetention')::bigint), 0), count(*) > 0
   from "notifyq".workers w where w.gone_at is null;
 
--- name: store.signUpsOfUserSQL
+-- name: store.signUpsOfUsersSQL
 select r.id from "notifyq".notice_requests r
- where array[r.tenant] && array[$1::text] and jsonb_path_query_array(r.new_users, '$[*].id') ?| array[$2::text] and r.new_users is not null;
+ where array[r.tenant] && array[$1::text] and jsonb_path_query_array(r.new_users, '$[*].id') ?| $2::text[] and r.new_users is not null;
 
 -- name: store.signalHeadsSQL
 insert into "notifyq".outbox_signals (created_at, event_id, order_key)
@@ -11330,6 +11215,36 @@ delete from "notifyq".worker_options w where w.name = 'record_events';
 -- name: store.stopRequestEventsSQL
 delete from "notifyq".worker_options o
  where starts_with(o.name, 'request_events') and (select count(*) from "notifyq".worker_options w where starts_with(w.name, 'request_events overdue ')) > $1::bigint;
+
+-- name: store.storeChoicesSQL
+with chosen as materialized (
+    select u.tenant, x.*, case when x.is_now then greatest(x.at, statement_timestamp()) else x.at end as chosen_at,
+           statement_timestamp() + x.nth_user * interval '1 microsecond' as now,
+           x.state = 'cleared' and (x.category = '' or x.channel = '(all)') as undated, x.state = 'off' and x.channel = '(all)' as category_off
+      from (select unnest($1::uuid[]) as ref, unnest($2::text[]) as category, unnest($3::text[]) as channel, unnest($4::text[]) as state, unnest($5::timestamptz[]) as at, unnest($6::boolean[]) as is_now, unnest($7::text[]) as source, unnest($8::timestamptz[]) as source_at, unnest($9::bigint[]) as nth_user offset 0) x
+     cross join lateral (select u.tenant from "notifyq".users u where u.ref = x.ref and not u.erasing for key share) u
+)
+insert into "notifyq".user_preferences as p (tenant, ref, category, channel, enabled, changed_at, reset_at, source, source_at, category_off_at, category_off_source)
+select c.tenant, c.ref, c.category, c.channel, c.state = 'on' or c.undated,
+       case when c.undated then 'epoch' else c.chosen_at end,
+       case when c.undated then 'epoch' when c.state = 'cleared' then c.chosen_at end,
+       c.source, case when c.undated then c.chosen_at else greatest(c.chosen_at, coalesce(c.source_at, c.now)) end,
+       case when c.category_off then c.chosen_at end, case when c.category_off then c.source end
+  from chosen c
+on conflict (tenant, ref, category, channel) do update
+   set enabled = excluded.enabled, changed_at = excluded.changed_at, reset_at = excluded.reset_at,
+       source = excluded.source, source_at = excluded.source_at,
+       category_off_at = case when p.channel = '(all)' then excluded.category_off_at else p.category_off_at end,
+       category_off_source = case when p.channel = '(all)' then excluded.category_off_source else p.category_off_source end
+ where case when not (p.reset_at >= p.changed_at) is true then p.changed_at
+            else greatest(p.changed_at, case when p.enabled and p.source <> '' then p.source_at end, timestamptz '1970-01-01 00:00:00.000002Z') end < case when not (excluded.reset_at >= excluded.changed_at) is true then excluded.changed_at
+            else greatest(excluded.changed_at, case when excluded.enabled and excluded.source <> '' then excluded.source_at end, timestamptz '1970-01-01 00:00:00.000002Z') end or not isfinite(p.changed_at)
+returning p.tenant, p.ref, concat_ws(chr(9), p.category, p.channel, case when (p.reset_at >= p.changed_at) is true then 'cleared' when p.enabled then 'on' else 'off' end,
+            round(extract(epoch from case when not (p.reset_at >= p.changed_at) is true then p.changed_at
+            else greatest(p.changed_at, case when p.enabled and p.source <> '' then p.source_at end, timestamptz '1970-01-01 00:00:00.000002Z') end) * 1000000),
+            case when p.source_at >= p.changed_at then coalesce(p.source, '') else '' end,
+            round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
+            coalesce(p.category_off_source, ''), round(extract(epoch from p.category_off_at) * 1000000));
 
 -- name: store.storeContentSQL
 select "notifyq".store_content($1::text, $2::text);
@@ -11677,31 +11592,43 @@ select l.tenant, l.rate, coalesce(l.budgets, l.quotas)::text, l.backlog,
        case when l.backlog_reserve < l.backlog then l.backlog_reserve else 0 end, l.weight, l.horizon_us, l.paused_at, l.updated_at,
        l.options::text from "notifyq".tenant_limits l where l.tenant = any($1::text[]);
 
+-- name: store.tenantOptOutsSQL
+select p.tenant, p.ref::text, p.at from (
+    (select p.tenant, p.ref, p.category, p.channel, greatest(p.source_at, p.changed_at) as at from "notifyq".user_preferences p
+      where p.tenant = $1::text and not p.enabled and greatest(p.source_at, p.changed_at) between $4::timestamptz and $5::timestamptz
+      order by greatest(p.source_at, p.changed_at) desc)
+    union all
+    (select p.tenant, p.ref, p.category, '(all)', p.category_off_at from "notifyq".user_preferences p
+      where p.tenant = $1::text and p.category <> '' and p.category_off_at between $4::timestamptz and $5::timestamptz
+      order by p.category_off_at desc)
+    order by at desc offset 0) p
+ where $3::text in ('', p.category)
+   and exists (select from "notifyq".user_contacts k where k.tenant = p.tenant and k.ref = p.ref and $2::text in ('', split_part(k.channel, '.', 1))
+                  and split_part(p.channel, '.', 1) in ('(all)', split_part(k.channel, '.', 1)) offset 0)
+ order by p.at desc fetch first ($6::bigint) rows with ties;
+
 -- name: store.tenantOptingOutUsersSQL
-select e.tenant, e.id, u.ref,
-       (select jsonb_agg(o.value || jsonb_build_object('writtenAt', x.value -> 'at'))
-          from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value #> array['entry', 'preferences'], 'null')) o
+select e.tenant,
+       (select jsonb_agg(o.value) from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value -> 'preferences', 'null')) o
          where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
                    select lower(c.name collate "C") from "notifyq".user_categories c order by c.name))))::text,
        case when u.ref is null
             then (select jsonb_agg(jsonb_build_object('channel', a.key, 'address', a.value))
-                    from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value #> array['entry', 'addresses'], 'null')) a
+                    from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value -> 'addresses', 'null')) a
                    where a.value <> '')
-            else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address, 'device', k.device))
-                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and (k.removed_at is null or not k.device and not exists (
-               select from "notifyq".user_contacts o
-                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)))
+            else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address))
+                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (select from "notifyq".user_contacts o where o.canonical = k.canonical and o.tenant || '' = k.tenant
+                                  and o.channel || '' = k.channel and o.removed_at is null offset 0)))
        end::text,
-       (select jsonb_agg(jsonb_build_object('category', p.category, 'channel', p.channel, 'until', w.until,
-                                            'optIn', p.enabled and p.changed_at > 'epoch'))
-          from "notifyq".user_preferences p, lateral (select 
-case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
-     when ((p.reset_at >= p.changed_at) is true) then coalesce(nullif(greatest(p.source_at, p.changed_at), 'epoch'), timestamptz '9999-12-31Z') end) w (until)
-         where p.tenant = e.tenant and p.ref = u.ref and w.until is not null)::text,
-       case when u.ref is null then e.entries::text end
-  from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(jsonb_build_object('entry', d.entry, 'at', d.at, 'waitsSince', d.since)) as entries
-          from (select r.tenant, u.value as entry, max(r.created_at) as at, min(r.created_at) filter (where r.ended_at is null) as since
-                  from (select r.tenant, r.created_at, r.ended_at, r.new_users from "notifyq".notice_requests r
+       array(select concat_ws(chr(9), p.category, p.channel, case when (p.reset_at >= p.changed_at) is true then 'cleared' when p.enabled then 'on' else 'off' end,
+            round(extract(epoch from case when not (p.reset_at >= p.changed_at) is true then p.changed_at
+            else greatest(p.changed_at, case when p.enabled and p.source <> '' then p.source_at end, timestamptz '1970-01-01 00:00:00.000002Z') end) * 1000000),
+            case when p.source_at >= p.changed_at then coalesce(p.source, '') else '' end,
+            round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
+            coalesce(p.category_off_source, ''), round(extract(epoch from p.category_off_at) * 1000000)) from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref)
+  from (select d.tenant, d.entry ->> 'id' as id, jsonb_agg(d.entry) as entries
+          from (select r.tenant, u.value as entry, max(r.created_at) as at
+                  from (select r.tenant, r.created_at, r.new_users from "notifyq".notice_requests r
                          where r.tenant = $1::text and num_nulls(r.new_users) = 0 order by r.tenant, r.id offset 0) r,
                        jsonb_array_elements(r.new_users) u
                  where $2::text[] is null or u.value ->> 'id' = any($2::text[])
@@ -11709,7 +11636,7 @@ case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
          where not exists (select from "notifyq".tenant_purges p where p.tenant = d.tenant and p.started_at >= d.at offset 0)
          group by 1, 2
         having bool_or(jsonb_contains(d.entry, jsonb_build_object('preferences', jsonb_build_array(jsonb_build_object('enabled', false)))))) e
-  left join lateral (select u.ref from "notifyq".users u where u.tenant = e.tenant and u.id = e.id and not u.erasing offset 0) u on true
+  left join lateral (select u.tenant, u.ref from "notifyq".users u where u.tenant = e.tenant and u.id = e.id and not u.erasing offset 0) u on true
  where not exists (select from "notifyq".tenant_limits l where l.tenant = e.tenant and num_nonnulls(l.moved_at) = 1 offset 0);
 
 -- name: store.tenantPausedSinceSQL
@@ -12184,11 +12111,12 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
                from "notifyq".user_contacts c where c.tenant = u.tenant and c.ref = u.ref and c.removed_at is null and not (suppression_id is not null
        and exists (select from "notifyq".suppressions s where s.id = suppression_id and s.created_at > registered_at offset 0))
               order by c.registered_at desc, c.channel),
-       array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text,
-                              round(extract(epoch from p.changed_at) * 1000000),
-                              round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
-                              round(extract(epoch from p.category_off_at) * 1000000))
-               from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref),
+       array(select concat_ws(chr(9), p.category, p.channel, case when (p.reset_at >= p.changed_at) is true then 'cleared' when p.enabled then 'on' else 'off' end,
+            round(extract(epoch from case when not (p.reset_at >= p.changed_at) is true then p.changed_at
+            else greatest(p.changed_at, case when p.enabled and p.source <> '' then p.source_at end, timestamptz '1970-01-01 00:00:00.000002Z') end) * 1000000),
+            case when p.source_at >= p.changed_at then coalesce(p.source, '') else '' end,
+            round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
+            coalesce(p.category_off_source, ''), round(extract(epoch from p.category_off_at) * 1000000)) from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref),
        exists (select from "notifyq".user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.removed_at is not null and not k.device offset 0),
        exists (select from "notifyq".user_notices m where m.tenant = u.tenant and m.ref = u.ref and m.key = chr(10) || $5::uuid::text offset 0)
   from (select exists (select from "notifyq".tenant_purges p where $1::text <> '' and p.tenant = $1 and p.finished_at is null) as purging,
@@ -12221,33 +12149,8 @@ select true from "notifyq".user_notices n where n.tenant = $1 and n.ref = $2::uu
 select true from "notifyq".user_contacts c where c.canonical = $3 and c.tenant || '' = $1 and c.device::int = 1
    and split_part(c.channel, '.', 1) = split_part($2::text, '.', 1) and c.removed_at is null for key share;
 
--- name: users.backdateCategoriesSQL
-update "notifyq".user_preferences p set category_off_at = x.opted_in_at - x.n * interval '1 microsecond'
-  from (select $1::text as tenant, x.ref::uuid, x.category, x.channel, x.n,
-               (select min(o.changed_at) filter (where o.enabled and o.changed_at > 'epoch') from "notifyq".user_preferences o
-                 where o.tenant = $1 and o.ref = x.ref::uuid and o.category = x.category) as opted_in_at
-          from unnest($2::text[], $3::text[], $4::text[]) with ordinality x (ref, category, channel, n) offset 0) x
- where p.tenant = any(array[x.tenant]) and p.ref = x.ref and p.category = x.category and p.channel = x.channel
-   and (p.category_off_at > x.opted_in_at) is true;
-
 -- name: users.categoriesSQL
 select c.name, c.definition::text from "notifyq".user_categories c order by c.name;
-
--- name: users.choicesSQL
-select u.ref, x.* from unnest($1::text[]::uuid[]) u (ref)
- cross join lateral (select m.tenant from "notifyq".users m where m.ref = u.ref offset 0) m
- cross join lateral (
-    select m.tenant, '', p.category, p.channel, p.enabled, p.changed_at,
-           case when p.source_at >= p.changed_at then p.source else '' end, greatest(p.source_at, p.changed_at),
-           ((p.reset_at >= p.changed_at) is true), p.category_off_at, coalesce(p.category_off_source, '')
-      from "notifyq".user_preferences p where p.tenant = m.tenant and p.ref = u.ref
-    union all
-    select m.tenant, k.canonical, '', k.channel, false,
-           (select k.removed_at from "notifyq".user_contacts o
-             where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null limit 1),
-           '', null, false, null, ''
-      from "notifyq".user_contacts k where k.tenant = m.tenant and k.ref = u.ref and k.removed_at is not null and not k.device
-    offset 0) x;
 
 -- name: users.declaredSQL
 select o.what, o.reason from "notifyq".operations o where o.category collate "C" = $1 and o.actor = 'users.Open' order by o.id;
@@ -12439,25 +12342,6 @@ select q.id
          cross join lateral (select j.digest_id from "notifyq".notifications j where j.id = x.id offset 0) j order by 1) d
  cross join lateral (select q.id from "notifyq".notification_queue q where q.id = d.digest_id and q.status + 0 = 0 for share skip locked) q;
 
--- name: users.importPreferencesSQL
-insert into "notifyq".user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at, category_off_at, category_off_source)
-select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean,
-       case when x.enabled::boolean then 'epoch' else coalesce(x.backdated, x.now) end,
-       'import'::text, x.now, case when x.whole::boolean then x.now end, case when x.whole::boolean then 'import' end
-  from (select x.*, clock_timestamp() as now, nullif(x.before, '')::timestamptz - x.n * interval '1 microsecond' as backdated
-          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[])
-               with ordinality x (ref, category, channel, enabled, whole, before, n) offset 0) x
-on conflict (tenant, ref, category, channel) do update
-   set enabled = excluded.enabled, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
-       reset_at = case when not excluded.enabled then p.reset_at end, category_off_at = coalesce(excluded.category_off_at, p.category_off_at),
-       category_off_source = coalesce(excluded.category_off_source, p.category_off_source)
- where case when excluded.enabled then p.enabled and ((p.reset_at >= p.changed_at) is true)
-            else p.enabled or ((p.reset_at >= p.changed_at) is true) or excluded.category_off_at is not null end
-   and ($2::boolean or (
-case when p.enabled and p.changed_at > 'epoch' then timestamptz '9999-12-31Z'
-     when ((p.reset_at >= p.changed_at) is true) then coalesce(nullif(greatest(p.source_at, p.changed_at), 'epoch'), timestamptz '9999-12-31Z') end >= $3::text::timestamptz) is not true)
-returning 1;
-
 -- name: users.inFlightSQL
 select count(distinct q.id) from unnest($1::text[]::uuid[]) x (id)
  cross join lateral (select j.digest_id, array[j.id, j.digest_id] || coalesce(j.shared_fallbacks, array[j.fallback_id]) as ids
@@ -12602,11 +12486,12 @@ select u.tenant, u.id from "notifyq".users u where u.ref = $1::uuid;
 select "notifyq".lock_notices($1::text[], false)::text;
 
 -- name: users.lockChosenSQL
-select u.id, u.ref, array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text,
-                              round(extract(epoch from p.changed_at) * 1000000),
-                              round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
-                              round(extract(epoch from p.category_off_at) * 1000000))
-               from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref) from unnest($2::text[]) x (id)
+select u.id, u.ref, array(select concat_ws(chr(9), p.category, p.channel, case when (p.reset_at >= p.changed_at) is true then 'cleared' when p.enabled then 'on' else 'off' end,
+            round(extract(epoch from case when not (p.reset_at >= p.changed_at) is true then p.changed_at
+            else greatest(p.changed_at, case when p.enabled and p.source <> '' then p.source_at end, timestamptz '1970-01-01 00:00:00.000002Z') end) * 1000000),
+            case when p.source_at >= p.changed_at then coalesce(p.source, '') else '' end,
+            round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
+            coalesce(p.category_off_source, ''), round(extract(epoch from p.category_off_at) * 1000000)) from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref) from unnest($2::text[]) x (id)
  cross join lateral (select * from "notifyq".users u where u.tenant = $1 and u.id = x.id and not u.erasing for key share) u;
 
 -- name: users.lockForErasureSQL
@@ -12896,26 +12781,6 @@ with same as materialized (
 )
 select true from same;
 
--- name: users.replayCategoryOffSQL
-insert into "notifyq".user_preferences as p (tenant, ref, category, channel, enabled, changed_at, category_off_at, category_off_source)
-values ($1, $2::uuid, $3, $4, false, $5::text::timestamptz, $5::text::timestamptz, 'import')
-on conflict (tenant, ref, category, channel) do update set category_off_at = coalesce(excluded.category_off_at, p.category_off_at),
-       category_off_source = coalesce(excluded.category_off_source, p.category_off_source)
- where p.category_off_at is null or p.category_off_at < excluded.category_off_at
-returning true;
-
--- name: users.replayChannelOnSQL
-update "notifyq".user_preferences p set enabled = true, changed_at = 'epoch', reset_at = 'epoch', source = null, source_at = null
- where p.tenant = $1 and p.ref = $2::uuid and p.category = '' and starts_with(p.channel || '.', $3::text || '.') and p.changed_at < $4::text::timestamptz returning true;
-
--- name: users.replayChoiceSQL
-insert into "notifyq".user_preferences as p (tenant, ref, category, channel, changed_at, enabled, source, source_at)
-values ($1, $2::uuid, $3, $4, $5::text::timestamptz, $6, 'import', $5::text::timestamptz)
-on conflict (tenant, ref, category, channel) do update
-   set enabled = excluded.enabled, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at
- where p.changed_at < excluded.changed_at
-returning true;
-
 -- name: users.replayRemovalSQL
 update "notifyq".user_contacts c set removed_at = $5::timestamptz, subscription = null
  where c.tenant = $1 and c.ref = $2::uuid and c.channel = $3 and c.canonical = $4 and c.removed_at is null and c.registered_at < $5::timestamptz
@@ -13137,18 +13002,6 @@ with removed as (
 )
 update "notifyq".users u set erasing = true, name = '', locale = '', time_zone = '', secret = decode($3::text, 'hex') where u.ref = $2::uuid;
 
--- name: users.storePreferencesSQL
-insert into "notifyq".user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at, category_off_at, category_off_source)
-select $1::text, $2::uuid, x.category, x.channel, x.enabled::boolean, x.now, $3::text, x.now,
-       case when x.whole::boolean then x.now end, case when x.whole::boolean then $3::text end
-  from (select unnest($4::text[]) as category, unnest($5::text[]) as channel, unnest($6::text[]) as enabled, unnest($7::text[]) as whole,
-               statement_timestamp() as now offset 0) x
-on conflict (tenant, ref, category, channel) do update
-   set enabled = excluded.enabled, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
-       category_off_at = coalesce(excluded.category_off_at, p.category_off_at),
-       category_off_source = coalesce(excluded.category_off_source, p.category_off_source)
-returning 1;
-
 -- name: users.storeTimingSQL
 insert into "notifyq".user_timings as t (tenant, ref, changed_at, category, channel, frequency, quiet_start, quiet_end)
 select $1::text, $2::uuid, x.at, x.category, x.channel, nullif(x.frequency, ''), nullif(x.quiet_start, '')::smallint, nullif(x.quiet_end, '')::smallint
@@ -13163,11 +13016,12 @@ select x.n, u.erasing, u.name, u.locale, u.time_zone, array(select concat_ws(chr
                from "notifyq".user_contacts c where c.tenant = u.tenant and c.ref = u.ref and c.removed_at is null and not (suppression_id is not null
        and exists (select from "notifyq".suppressions s where s.id = suppression_id and s.created_at > registered_at offset 0))
               order by c.registered_at desc, c.channel),
-       case when $3::boolean then array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ((p.reset_at >= p.changed_at) is true)::text,
-                              round(extract(epoch from p.changed_at) * 1000000),
-                              round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
-                              round(extract(epoch from p.category_off_at) * 1000000))
-               from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref) end
+       case when $3::boolean then array(select concat_ws(chr(9), p.category, p.channel, case when (p.reset_at >= p.changed_at) is true then 'cleared' when p.enabled then 'on' else 'off' end,
+            round(extract(epoch from case when not (p.reset_at >= p.changed_at) is true then p.changed_at
+            else greatest(p.changed_at, case when p.enabled and p.source <> '' then p.source_at end, timestamptz '1970-01-01 00:00:00.000002Z') end) * 1000000),
+            case when p.source_at >= p.changed_at then coalesce(p.source, '') else '' end,
+            round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
+            coalesce(p.category_off_source, ''), round(extract(epoch from p.category_off_at) * 1000000)) from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref) end
   from unnest($2::text[]) with ordinality x (id, n)
  cross join lateral (select * from "notifyq".users u where u.tenant = $1 and u.id = x.id offset 0) u;
 
@@ -13219,16 +13073,6 @@ select true from "notifyq".user_contacts c where c.canonical = $3 and c.tenant |
 
 -- name: users.transactionIDSQL
 select pg_current_xact_id()::text::bigint;
-
--- name: users.turnCategoryOnSQL
-update "notifyq".user_preferences p set category_off_at = null, category_off_source = null
- where p.tenant = $1 and p.ref = $2::uuid and p.category = $3
-   and (p.category_off_at < $4::text::timestamptz) is true
-returning true;
-
--- name: users.turnChannelOnSQL
-update "notifyq".user_preferences p set enabled = true, changed_at = 'epoch', reset_at = 'epoch', source = null, source_at = null
- where p.tenant = $1 and p.ref = $2::uuid and p.category = '' and starts_with(p.channel || '.', $3::text || '.');
 
 -- name: users.undoProbeSavepointSQL
 rollback to savepoint notifyq_marks;

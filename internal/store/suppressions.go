@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/consent"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
@@ -45,10 +46,9 @@ type Suppression struct {
 	spared      []sparedUser
 
 	// These are set if the entry is derived from a user's preference.
-	Owner         uuid.UUID // the user's ref
-	Except        []string  // the categories that the user has turned on since
-	chosenChannel string
-	isDevice      bool
+	Owner    uuid.UUID       // the user's ref
+	choices  consent.Choices // all of hers
+	isDevice bool
 
 	// The remaining fields are options of AddSuppressions.
 	Automatic bool   // it expires after 90 days if it is Undeliverable, because mailboxes and numbers are reassigned
@@ -564,20 +564,12 @@ func (s *Store) ListSuppressions(
 		filter.Since = page[limit-1].CreatedAt
 	}
 
-	channels := []string{filter.Channel}
-	if filter.Inherited {
-		channels = slices.Collect(Covering(filter.Channel))
+	derived, err := s.listOptOuts(ctx, pool, filter, before, limit)
+	if err != nil {
+		return nil, err
 	}
 
-	for _, channel := range channels {
-		filter.Channel = channel
-		derived, err := s.listOptOuts(ctx, pool, &filter, before, limit)
-		if err != nil {
-			return nil, err
-		}
-		page = append(page, derived...)
-	}
-
+	page = append(page, derived...)
 	slices.SortFunc(page, newestFirst)
 	return page[:min(limit, len(page))], nil
 }

@@ -184,3 +184,41 @@ begin
         end if;
     end loop;
 end $$;
+
+
+-- Returns the positions of the canonical addresses that may have an opt-out in a sign-up that no worker has read. tenants has each
+-- address's tenant. One request may have a user's address and another her opt-out, so the address leads to IDs, and those to opt-outs.
+-- A request counts as a whole, because unpacking it is slow. The comment of find_waiting_opt_outs() applies here too.
+create or replace function {{.Schema}}.find_unread_opt_outs(tenants text[], addresses text[]) returns setof integer
+    language plpgsql stable set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = on set jit = off
+    set enable_indexscan = off set enable_sort = off set enable_hashagg = on set plan_cache_mode = force_generic_plan
+as $$
+begin
+    return query
+    with wanted as materialized (
+        select x.n::integer, x.tenant, x.address from unnest(tenants, addresses) with ordinality x (tenant, address, n)
+    ), requests as materialized (
+        select array_agg(w.n) as positions, w.tenant, r.id
+          from wanted w, lateral (select {{.Schema}}.address_keys(w.tenant, jsonb_build_array(w.address)) offset 0) k (keys),
+               lateral (select r.id from {{.Schema}}.notice_requests r
+                         where {{.Schema}}.address_keys(r.tenant, jsonb_path_query_array(coalesce(r.new_users, '[]'), '$[*].addresses.*')) && k.keys
+                           and coalesce(r.new_users, '[]') <> '[]' offset 0) r
+         group by w.tenant, r.id
+    ), owners as materialized (
+        select q.positions, q.tenant, r.ids, r.unread from requests q,
+               lateral (select array(select jsonb_path_query(r.new_users, '$[*].id') #>> '{}') as ids,
+                               r.ended_at is null and r.opt_outs_kept is null as unread
+                          from {{.Schema}}.notice_requests r where r.id = q.id offset 0) r
+         union all
+        select array[w.n], w.tenant, array[u.id], false from wanted w,
+               lateral (select k.tenant, k.ref from {{.Schema}}.user_contacts k where k.canonical = w.address offset 0) k,
+               lateral (select u.id from {{.Schema}}.users u where u.ref = k.ref offset 0) u
+         where k.tenant = w.tenant
+    )
+    select unnest(o.positions)
+      from owners o
+     where exists (select from {{.Schema}}.notice_requests r
+                    where array[r.tenant] && array[o.tenant] and coalesce(r.new_users, '[]') @> '[{"preferences": [{"enabled": false}]}]'
+                      and jsonb_path_query_array(coalesce(r.new_users, '[]'), '$[*] ? (@.preferences[*].enabled == false).id') ?| o.ids
+                      and (o.unread or r.ended_at is null and r.opt_outs_kept is not true) offset 0);
+end $$;

@@ -1,6 +1,7 @@
 package erase
 
 // This file makes the opt-outs of waiting sign-ups outlast an erasure or a purge. They become hashes, like those of stored users.
+// A worker does the same for the users whom it cannot store.
 
 import (
 	"context"
@@ -15,8 +16,8 @@ import (
 
 // SignUps selects the addresses that are about to lose their waiting opt-outs.
 type SignUps struct {
-	Tenant *string // nil for all
-	User   string  // empty for all
+	Tenant *string  // nil for all
+	Users  []string // nil for all
 
 	matches func(address string) bool // nil for all
 }
@@ -29,7 +30,7 @@ func KeepOptOuts(ctx context.Context, c *action.Client, tx store.Querier, select
 		return nil
 	}
 
-	owners, err := c.Store.OptingOutUsers(ctx, tx, selected.Tenant, selected.User)
+	owners, err := c.Store.OptingOutUsers(ctx, tx, selected.Tenant, selected.Users)
 	if err != nil {
 		return err
 	}
@@ -46,7 +47,7 @@ func KeepOptOuts(ctx context.Context, c *action.Client, tx store.Querier, select
 	var entries []store.Suppression
 	for _, owner := range owners {
 		for _, a := range owner.Addresses {
-			if !a.Device && (selected.matches == nil || selected.matches(a.Address)) {
+			if selected.matches == nil || selected.matches(a.Address) {
 				entries = append(entries, optOutsOf(c, &owner, spelling.Word(a.Channel, known), a.Address, known)...)
 			}
 		}
@@ -68,5 +69,5 @@ func optOutsOf(c *action.Client, owner *store.OptingOutUser, channel, text strin
 		return nil
 	}
 
-	return owner.Entries(store.SignUpAddress{Channel: channel, Address: c.SuppressionAddress(typed, text)}, known)
+	return owner.OptOutsAt(store.SignUpAddress{Channel: channel, Address: c.SuppressionAddress(typed, text)}, known)
 }

@@ -60,7 +60,7 @@ func eraseRequestedUser(ctx context.Context, c *action.Client, q store.Querier, 
 	}
 
 	if !stored {
-		if err := KeepOptOuts(ctx, c, q, SignUps{Tenant: &tenant, User: user}); err != nil {
+		if err := KeepOptOuts(ctx, c, q, SignUps{Tenant: &tenant, Users: []string{user}}); err != nil {
 			return err
 		}
 	}

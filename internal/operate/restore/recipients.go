@@ -128,7 +128,10 @@ func (r *replay) applyPreferences(ctx context.Context) error {
 
 	latest := map[preferenceKey]*journal.Event{}
 	for _, event := range events {
-		latest[preferenceKeyOf(event)] = event
+		key := preferenceKeyOf(event)
+		if last := latest[key]; last == nil || !cmp.Or(event.ChosenAt, event.At).Before(cmp.Or(last.ChosenAt, last.At)) {
+			latest[key] = event
+		}
 	}
 
 	erased := r.erasedProfiles()

@@ -187,7 +187,7 @@ func userOptedOut(
 		addresses = append(addresses, s.Address)
 	}
 
-	optOuts, err := c.Store.UserOptOuts(ctx, q, store.SuppressionFilter{Tenant: &entry.Tenant, Addresses: addresses})
+	people, err := c.Store.PeopleOfAddresses(ctx, q, addresses, &entry.Tenant)
 	if err != nil {
 		return false, err
 	}
@@ -197,10 +197,8 @@ func userOptedOut(
 	job.Channel = entry.Channel
 	job.Category = entry.Category
 
-	blocksJob := func(o store.Suppression) bool {
-		return suppression.Blocks(&o, &job, false) && !o.OverriddenOn(job.Channel, optOuts)
-	}
-	return slices.ContainsFunc(optOuts, blocksJob), nil
+	users := people.ByAddress()
+	return slices.ContainsFunc(addresses, func(a string) bool { return suppression.Exemption{}.BlocksByChoice(users[a], &job) }), nil
 }
 
 // entryFromToken returns the entry that a token describes, without its address.

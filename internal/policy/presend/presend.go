@@ -3,6 +3,7 @@ package presend
 import (
 	"cmp"
 	"context"
+	"math/rand/v2"
 	"time"
 
 	"github.com/google/uuid"
@@ -98,6 +99,15 @@ type Verdict struct {
 
 	// Displaces is set on a fallback that passes if its call will cancel a pending primary.
 	Displaces bool
+}
+
+// AwaitSignUp returns a short wait for a new job, because a sign-up is usually stored at once. It grows with the job's age, because
+// a cap or the lack of a worker can last.
+func AwaitSignUp(j *store.Claimed, reason string) Verdict {
+	const shortest, longest = 100 * time.Millisecond, 30 * time.Second
+
+	delay := min(max(j.Age()/8, shortest), longest)
+	return Verdict{Action: Wait, Reason: reason, Delay: delay + rand.N(delay)}
 }
 
 // Action is the kind of a Verdict.

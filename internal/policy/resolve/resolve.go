@@ -467,7 +467,7 @@ func (c *Check) resultOf(target *Target) presend.Resolution {
 
 	switch {
 	case resolution.AwaitsSignUp:
-		return presend.Resolution{Verdict: awaitSignUp(j)}
+		return presend.Resolution{Verdict: presend.AwaitSignUp(j, store.WaitsForSignUp)}
 	case j.DigestWindow > 0:
 		return presend.Resolution{TimeZone: resolution.TimeZone, UserFacts: resolution.UserFacts}
 	case target.Invalid != "":
@@ -489,16 +489,6 @@ func (c *Check) resultOf(target *Target) presend.Resolution {
 	return resolution
 }
 
-// awaitSignUp returns a short wait for a new job, which a lock usually causes. It grows with the job's age, because a cap can last.
-func awaitSignUp(j *store.Claimed) presend.Verdict {
-	const shortest, longest = 100 * time.Millisecond, 30 * time.Second
-
-	delay := min(max(ageOf(j)/8, shortest), longest)
-	return presend.Verdict{Action: presend.Wait, Reason: store.WaitsForSignUp, Delay: delay + rand.N(delay)}
-}
-
-func ageOf(j *store.Claimed) time.Duration { return time.Since(time.Unix(j.ID.Time().UnixTime())) }
-
 // canMove keeps a code from verifying another address, and a delivery key from naming two recipients. A fallback that has not
 // started has had no call, even if its claim was lost.
 func canMove(j *store.Claimed) bool {
@@ -518,7 +508,7 @@ func (c *Check) Unrendered(ctx context.Context, j *store.Claimed) presend.Verdic
 	}
 
 	v := c.failureVerdict(ctx, store.WaitsForTemplate)
-	v.Delay *= min(max(ageOf(j)/time.Minute, 1), maxSlowdown)
+	v.Delay *= min(max(j.Age()/time.Minute, 1), maxSlowdown)
 	return v
 }
 

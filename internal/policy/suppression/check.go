@@ -12,7 +12,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -36,7 +35,6 @@ type Check struct {
 	Logger     *slog.Logger
 	WarnedAt   *atomic.Pointer[time.Time] // when suppression.not_applied was last logged
 	Canonical  func(channel, address string) string
-	Clean      func(channel, address string) (clean, brokenRule string)
 
 	// International returns the canonical international form of a national phone number, or "". It returns false if the
 	// application's conversion has panicked.
@@ -45,9 +43,6 @@ type Check struct {
 
 // unconvertedWait is how long a job waits whose number could not be converted, and so may be suppressed.
 const unconvertedWait = 10 * time.Second
-
-// signUpWait is how long a job waits after a failed lookup of sign-ups. Each retry may cost its batch a timeout.
-const signUpWait = 5 * time.Second
 
 // Applies implements presend.Check. A user's digest item is exempt, because its digest may go to another address.
 func (Check) Applies(job *store.Claimed) bool {
@@ -63,7 +58,7 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) err
 	if err != nil {
 		return err
 	}
-	if len(found.entries) == 0 {
+	if found.isEmpty() {
 		return nil
 	}
 
@@ -133,8 +128,8 @@ func (c Check) StopFallbacks(ctx context.Context, primaries []*presend.Job) ([]b
 func (c Check) lookUp(ctx context.Context, jobs []*presend.Job) (batchLookup, error) {
 	found := c.collectAddresses(jobs)
 
-	// These come first, so that a worker or an erasure that stores one meanwhile cannot hide it.
-	waiting, err := c.signUpOptOuts(ctx, &found, jobs)
+	// This comes first, so that a worker or an erasure that stores an opt-out meanwhile cannot hide it.
+	err := c.awaitSignUps(ctx, &found, jobs)
 	if err != nil {
 		return batchLookup{}, err
 	}
@@ -144,13 +139,11 @@ func (c Check) lookUp(ctx context.Context, jobs []*presend.Job) (batchLookup, er
 		return batchLookup{}, err
 	}
 
-	stored, err := c.userOptOuts(ctx, &found, jobs)
+	found.users, err = c.usersOf(ctx, &found, jobs)
 	if err != nil {
 		return batchLookup{}, err
 	}
-
-	found.add(append(stored, waiting...))
-	if len(found.entries) == 0 {
+	if found.isEmpty() {
 		return found, nil
 	}
 
@@ -241,109 +234,6 @@ func (c Check) appendForms(forms []string, channel, address string) []string {
 	return forms
 }
 
-// userOptOuts returns users' opt-outs for the addresses that a job names without their user.
-func (c Check) userOptOuts(ctx context.Context, found *batchLookup, jobs []*presend.Job) ([]store.Suppression, error) {
-	var filter store.SuppressionFilter
-	for i, j := range jobs {
-		if j.Rules.Has(store.RuleOptOuts) {
-			filter.Addresses = append(filter.Addresses, found.withoutUser(i, j)...)
-		}
-	}
-	return c.Store.UserOptOuts(ctx, c.Pool, filter)
-}
-
-// signUpOptOuts is userOptOuts for the opt-outs that still wait in requests of notify_json. A failed lookup is no error, because
-// one tenant's requests must not stop the batch. It defers only jobs that it could have stopped, and no login code.
-func (c Check) signUpOptOuts(ctx context.Context, found *batchLookup, jobs []*presend.Job) ([]store.Suppression, error) {
-	var indexes []int
-	var claims []*store.Claimed
-	for i, j := range jobs {
-		if j.Rules.Has(store.RuleSignUpOptOuts) && len(found.withoutUser(i, j)) > 0 {
-			indexes = append(indexes, i)
-			claims = append(claims, j.Claimed)
-		}
-	}
-
-	if claims == nil {
-		return nil, nil
-	}
-
-	policies, err := c.Categories.Policies(ctx, claims)
-	if err != nil {
-		return nil, err
-	}
-
-	var tenants, addresses []string
-	var deferrable []*presend.Job
-	for n, i := range indexes {
-		j := jobs[i]
-		exemption := ExemptionOf(j.Priority == store.HighPriority, j.Sensitive, policies[n])
-		if exemption.PassesOptOut(j.Category) {
-			continue
-		}
-
-		if !exemption.LoginCode {
-			deferrable = append(deferrable, j)
-		}
-		for _, address := range found.withoutUser(i, j) {
-			tenants = append(tenants, j.Tenant)
-			addresses = append(addresses, address)
-		}
-	}
-
-	if addresses == nil {
-		return nil, nil
-	}
-
-	lookupCtx, cancel := c.signUpContext(ctx)
-	defer cancel()
-
-	entries, err := c.Store.SignUpOptOuts(lookupCtx, c.Pool, tenants, addresses, c.signUpForm)
-	if err != nil {
-		c.Logger.Warn("worker.gate_failed", "jobs", len(deferrable), "error", store.Describe(err))
-		c.deferOptingOutTenants(ctx, deferrable, tenants)
-	}
-	return entries, nil
-}
-
-// signUpContext limits a read of the sign-ups. Two of them must fit in the batch's timeout, which is at least a second.
-func (c Check) signUpContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	const timeout = 300 * time.Millisecond
-
-	return context.WithTimeout(ctx, timeout+c.Store.Margin)
-}
-
-// signUpForm returns the canonical form of an address in a sign-up, and whether it is valid.
-func (c Check) signUpForm(channel, address string) (string, bool) {
-	// A panic must not delay other people's jobs.
-	if number, _ := c.International(channel, address); number != "" {
-		return number, true
-	}
-
-	_, brokenRule := c.Clean(channel, address)
-	return c.Canonical(channel, address), brokenRule == ""
-}
-
-// deferOptingOutTenants makes those jobs wait whose tenant may have a waiting opt-out.
-func (c Check) deferOptingOutTenants(ctx context.Context, jobs []*presend.Job, tenants []string) {
-	if len(jobs) == 0 {
-		return
-	}
-
-	ctx, cancel := c.signUpContext(ctx)
-	defer cancel()
-
-	if optingOut, err := c.Store.OptingOutTenants(ctx, c.Pool, tenants); err == nil {
-		tenants = optingOut
-	}
-
-	for _, j := range jobs {
-		if j.Action == presend.Pass && slices.Contains(tenants, j.Tenant) {
-			j.Verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForPolicy, Delay: signUpWait}
-		}
-	}
-}
-
 // dropCopies changes the payload of this attempt only. The warning has no address, because erasure could not find it.
 func (c Check) dropCopies(j *presend.Job, found *batchLookup) {
 	j.Payload = WithoutCopies(j.Payload, func(member string, index int, address string) bool {
@@ -361,6 +251,7 @@ type batchLookup struct {
 	addresses  []string
 	spans      []addressSpan // by job
 	entries    map[string][]store.Suppression
+	users      map[string][]store.AddressUser // of the addresses that a job names without their user
 	exemptions map[*presend.Job]Exemption
 }
 
@@ -385,15 +276,7 @@ func (l *batchLookup) withoutUser(i int, j *presend.Job) []string {
 	return l.copiesOf(i)
 }
 
-func (l *batchLookup) add(entries []store.Suppression) {
-	if l.entries == nil && len(entries) > 0 {
-		l.entries = map[string][]store.Suppression{}
-	}
-
-	for _, e := range entries {
-		l.entries[e.Address] = append(l.entries[e.Address], e)
-	}
-}
+func (l *batchLookup) isEmpty() bool { return len(l.entries) == 0 && len(l.users) == 0 }
 
 // blockage is why a job must not be sent. The zero value lets it pass.
 type blockage struct {
@@ -407,8 +290,13 @@ type blockage struct {
 func (l *batchLookup) blockage(j *presend.Job, user string, addresses ...string) (found blockage) {
 	exemption := l.exemptions[j]
 	for _, address := range addresses {
+		// The choices of a job's own user were applied when it was resolved.
+		if user == "" && exemption.BlocksByChoice(l.users[address], j.Claimed) {
+			return blockage{reason: string(notifyqtype.SuppressionUnsubscribe), stopsFallback: true}
+		}
+
 		for _, e := range l.entries[address] {
-			if !exemption.blocks(&e, j.Claimed) || e.SparesJob(user) || e.OverriddenOn(j.Channel, l.entries[address]) {
+			if !exemption.blocks(&e, j.Claimed) || e.SparesJob(user) {
 				continue
 			}
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/notifyq/notifyq/internal/base/consent"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -40,6 +41,18 @@ func (x Exemption) PassesOptOut(name string) bool {
 	return x.Essential || (x.LoginCode && name == "")
 }
 
+// Applying returns a user's choices without the opt-outs that the job passes.
+func (x Exemption) Applying(all consent.Choices) consent.Choices {
+	return all.Without(func(c consent.Choice) bool { return c.State == consent.Off && x.PassesOptOut(c.Category) })
+}
+
+// BlocksByChoice reports whether one of an address's users has opted out of j, which names the address without its user.
+func (x Exemption) BlocksByChoice(users []store.AddressUser, j *store.Claimed) bool {
+	return slices.ContainsFunc(users, func(u store.AddressUser) bool {
+		return u.Tenant == j.Tenant && consent.Covers(u.Channel, j.Channel) && !x.Applying(u.Choices).Allows(j.Category, j.Channel, true)
+	})
+}
+
 // Blocks reports whether e stops j, which is not a login code.
 func Blocks(e *store.Suppression, j *store.Claimed, essential bool) bool {
 	return Exemption{Essential: essential}.blocks(e, j)
@@ -69,10 +82,9 @@ func (x Exemption) blocks(e *store.Suppression, j *store.Claimed) bool {
 
 // covers ignores the case of categories, so that a misspelled one cannot bypass an opt-out.
 func covers(e *store.Suppression, j *store.Claimed) bool {
-	isOwn := func(name string) bool { return strings.EqualFold(name, j.Category) }
-	coversCategory := e.Category == "" || isOwn(e.Category)
+	coversCategory := e.Category == "" || strings.EqualFold(e.Category, j.Category)
 	coversTenant := e.Tenant == j.Tenant || e.AllTenants
-	return e.CoversChannel(j.Channel) && coversTenant && coversCategory && !slices.ContainsFunc(e.Except, isOwn)
+	return e.CoversChannel(j.Channel) && coversTenant && coversCategory
 }
 
 // stopsFallback reports whether e, which blocks a primary, also applies to its fallback. A STOP closes only one channel to a

@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// are additive, so that workers of the previous release keep running during an upgrade.
-	Version = 87
+	Version = 88
 	// Default is the default schema name.
 	Default = "notifyq"
 	// VersionTable is the table whose only row holds the schema version.
@@ -151,6 +151,7 @@ func ServiceFunctions() []string {
 		"find_sign_ups(text, text[], boolean)",
 		"find_waiting_opt_outs(text[], text[])",
 		"find_opting_out_users(text[], text[])",
+		"find_unread_opt_outs(text[], text[])",
 		"address_keys(text, jsonb)",
 		"text_rule(text, integer, boolean)",
 		"measure_json(jsonb, integer)",

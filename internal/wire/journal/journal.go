@@ -70,8 +70,11 @@ type Event struct {
 	Removed       bool      `json:"removed,omitempty"`
 	Refused       bool      `json:"refused,omitempty"`
 
-	// WholeCategory marks the opt-out of a category, or its removal. Channel is one of its channels, whose row stores the opt-out.
+	// WholeCategory marks the opt-out of a category, or its removal. Channel then has no meaning.
 	WholeCategory bool `json:"wholeCategory,omitempty"`
+
+	// ChosenAt orders a preference among its user's choices. Events of 0.10.0 have only At.
+	ChosenAt time.Time `json:"chosenAt,omitzero"`
 
 	// A change of timing has a Frequency for its Category and Channel. Otherwise it has quiet hours, which are empty if removed.
 	Frequency  string `json:"frequency,omitempty"`
