@@ -10,6 +10,8 @@ type Policy struct {
 	// Essential exempts the category from limits and quiet hours, including those in tenants' overrides.
 	// It also passes most suppressions; see [SuppressionReason].
 	// WorkerConfig.RateLimits still apply. An override cannot be essential.
+	// A category that differs only in case is essential too, unless it has its own default policy or the job's tenant has an
+	// override for it.
 	Essential bool
 
 	// Unsubscribe lets recipients opt out of the category: every job without a cc gets a Delivery.UnsubscribeURL. It requires

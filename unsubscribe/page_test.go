@@ -118,6 +118,18 @@ func TestLinkOfAnEssentialCategoryPromisesNothing(t *testing.T) {
 	require.Empty(t, s.send(mail{}), "the opt-out was kept")
 }
 
+func TestLinkOfACategoryThatIsEssentialInAnotherCasePromisesNothing(t *testing.T) {
+	s := open(t)
+	link := s.send(mail{category: "News"})[0].UnsubscribeURL
+	require.NoError(t, s.client.Policies().Set(t.Context(), "news", notifyq.Policy{Essential: true}, notifyq.Operation{}))
+	require.Contains(t, s.request("POST", link, oneClick, 200), "These notifications are required")
+	require.Len(t, s.send(mail{category: "News"}), 1)
+
+	require.NoError(t, s.client.ForTenant("yoga club").Policies().Set(t.Context(), "News", notifyq.Policy{}, notifyq.Operation{}))
+	require.NotContains(t, s.request("POST", link, oneClick, 200), "These notifications are required")
+	require.Empty(t, s.send(mail{category: "News"}))
+}
+
 func TestUnknownErrorIsNoOutage(t *testing.T) {
 	s := open(t)
 	link := s.send(mail{})[0].UnsubscribeURL

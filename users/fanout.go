@@ -345,7 +345,8 @@ func (f *fanOut) recordRefusals(ctx context.Context) error {
 
 const (
 	noticeCategorySQL = `
-select statement_timestamp(), c.definition::text, exists (` + essentialNamesSQL + `) from @user_categories c where c.name = any($1::text[])`
+select statement_timestamp(), c.definition::text, ` + store.IsEssentialSQL + `
+  from (values ($1::text, $2::text)) n (tenant, category) join @user_categories c on c.name = n.category`
 
 	// audienceSQL is all that most notices need to read. It returns a row for each known user, or one with an empty ID.
 	audienceSQL = `
@@ -357,11 +358,12 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
   from (select exists (select from @tenant_purges p where $1::text <> '' and p.tenant = $1 and p.finished_at is null) as purging,
                exists (select from @user_notices m where m.tenant = $1 and m.ref = $5::uuid and m.key || '' = any($6::text[])) as retracted,
                coalesce((select c.definition::text from @user_categories c where c.name = $4::text), '') as definition,
-               exists (select from @category_policies p where p.category = $4 and ` + isEssentialSQL + `) as essential,
+               (select ` + store.IsEssentialSQL + `
+                  from (values ($1::text, $4::text)) n (tenant, category)) as essential,
                coalesce((select p.rules ->> 'timeZone' from @category_policies p
                           where p.override = any(array[false, true]) and p.tenant = any(array['', $1]) and p.category = $4
                             and (not p.override or p.tenant = $1)
-                          order by (` + isEssentialSQL + `) is true desc, p.override desc limit 1), '') as policy_zone,
+                          order by (not p.override and p.rules ->> 'essential' = 'true') is true desc, p.override desc limit 1), '') as policy_zone,
                ` + inboxCapSQL + ` as inbox_cap,
                $7::text <> '' and exists (select from @groups g
                                            where g.tenant = any(array[$1, chr(10)]) and g.name = $7 and g.paused_at is not null) as paused,
@@ -376,9 +378,9 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
 
 func (f *fanOut) loadCategory(ctx context.Context) error {
 	var definition string
-	names := []string{f.notice.Category}
+	args := []any{f.client.tenant, f.notice.Category}
 	targets := []any{&f.now, &definition, &f.essential}
-	return f.client.query(ctx, f.unit, noticeCategorySQL, []any{names}, targets, func() error {
+	return f.client.query(ctx, f.unit, noticeCategorySQL, args, targets, func() error {
 		return json.Unmarshal([]byte(definition), &f.category)
 	})
 }

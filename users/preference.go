@@ -83,15 +83,11 @@ func (p *Preference) appliesTo(s subject) bool {
 	return strings.EqualFold(p.Category, s.category) && covers(p.Channel, s.channel)
 }
 
-const essentialNamesSQL = `
-select p.category from @category_policies p where p.category = any($1::text[]) and ` + isEssentialSQL
-
-// essentialOfferedSQL selects among the declared categories and $1.
+// essentialOfferedSQL selects among the declared categories and $2, for the tenant $1.
 const essentialOfferedSQL = `
-select p.category from @category_policies p
- where p.category = any(array(select c.name from @user_categories c order by c.name) || $1::text) and ` + isEssentialSQL
-
-const isEssentialSQL = `not p.override and p.tenant = '' and p.rules ->> 'essential' = 'true'`
+select n.category
+  from (select $1::text, unnest(array(select c.name from @user_categories c order by c.name) || $2::text)) n (tenant, category)
+ where ` + store.IsEssentialSQL
 
 // defaultPreferences returns an entry for each declared channel. It adds one for linked if that is set and is not declared,
 // because a link must keep working after its category has changed.
@@ -114,7 +110,7 @@ func (c *Client) defaultsStmts(found *foundDefaults, linked subject) []store.Stm
 	found.essential = map[string]bool{}
 
 	var name string
-	readEssential := c.stmt(essentialOfferedSQL, []any{linked.category}, []any{&name}, func() error {
+	readEssential := c.stmt(essentialOfferedSQL, []any{c.tenant, linked.category}, []any{&name}, func() error {
 		found.essential[name] = true
 		return nil
 	})

@@ -172,7 +172,7 @@ select x.name, coalesce(nullif(u.time_zone, ''),
                           where p.override = any(array[false, true]) and p.tenant = any(array['', $1::text]) and p.category = x.name
                             and (not p.override or p.tenant = $1) order by p.override desc limit 1), 'UTC')
   from unnest($3::text[]) x (name) cross join (select u.time_zone from @users u where u.ref = $2::uuid offset 0) u
- where not exists (select from @category_policies p where p.category = x.name and ` + isEssentialSQL + ` offset 0)`
+ where not (select ` + store.IsEssentialSQL + ` from (values ($1::text, x.name)) n (tenant, category))`
 
 func (c *Client) readTiming(ctx context.Context, q store.Querier, ref uuid.UUID) (offeredTiming, error) {
 	offered := offeredTiming{

@@ -38,6 +38,8 @@ type Waits struct {
 type categoryRules struct {
 	declared []store.UserCategory
 	policies []*category.Policy // the defaults come first
+
+	essential map[string]bool // by name in lower case, among all categories
 }
 
 // categoryRules reads the given categories, or all if names is nil.
@@ -47,15 +49,19 @@ func (r Reader) categoryRules(ctx context.Context, q store.Querier, tenant *stri
 		return categoryRules{}, err
 	}
 
-	var rules categoryRules
+	rules := categoryRules{essential: map[string]bool{}}
 	for _, c := range declared {
 		if names == nil || slices.Contains(names, c.Name) {
 			rules.declared = append(rules.declared, c)
 		}
 	}
 	for _, row := range rows {
+		policy := category.Decode(row)
+		if policy.Essential {
+			rules.essential[strings.ToLower(row.Category)] = true
+		}
 		if names == nil || slices.Contains(names, row.Category) {
-			rules.policies = append(rules.policies, category.Decode(row))
+			rules.policies = append(rules.policies, policy)
 		}
 	}
 	return rules, nil
@@ -69,10 +75,13 @@ func (r Reader) waitingRules(ctx context.Context, q store.Querier, w Waits) (cat
 	}
 
 	essential := map[string]bool{}
-	for _, policy := range rules.policies {
-		if policy.Essential {
-			essential[policy.Row.Category] = true
-		}
+	for _, c := range rules.declared {
+		essential[c.Name] = rules.essential[strings.ToLower(c.Name)]
+	}
+
+	// A category's own policies replace one in another case. Its default is applied last, so an essential one wins.
+	for _, policy := range slices.Backward(rules.policies) {
+		essential[policy.Row.Category] = policy.Essential
 	}
 
 	rules.declared = slices.DeleteFunc(rules.declared, func(c store.UserCategory) bool { return essential[c.Name] })

@@ -593,7 +593,7 @@ func (s *snapshot) warningProblems() []notifyqtype.Problem {
 				JobID:   result.WrongCategory.Job,
 				Text:    "The policy did not apply in full, because the category has the wrong case in " + jobs + ".",
 				Do: "Spell the category as in its policy. " +
-					"Until then, the jobs are not essential, and get only its limits, quiet hours and unsubscribe links.",
+					"Until then, the jobs get neither its expiry nor its wait for delivery reports.",
 			})
 		}
 	}

@@ -125,6 +125,19 @@ select p.* from unnest({arrays}) as k({columns})
                     order by p.category limit 1000) p
      where p.category <> k.category and lower(p.category collate "C") = lower(k.category collate "C") offset 0) p`, policyKeyColumns.placeholders(2)...)
 
+// IsEssentialSQL is true if the category of n is essential for the tenant of n. It mirrors category.ForJob: "Receipts" follows
+// "receipts", unless it has a default policy or the tenant has an override for it. The search is like that of policiesSQL.
+const IsEssentialSQL = `coalesce(
+           (select (e.rules ->> 'essential' = 'true') is true from @category_policies e
+             where e.override = false and e.tenant = '' and e.category = n.category collate "C"),
+           not exists (select from @category_policies e
+                        where e.override = true and e.tenant = n.tenant collate "C" and e.category = n.category collate "C" offset 0)
+           and exists (select from (select e.category, e.rules from @category_policies e
+                                     where e.override = false and e.tenant = ''
+                                       and e.category between upper(n.category collate "C") and lower(n.category collate "C")
+                                     order by e.category limit 1000) e
+                        where lower(e.category collate "C") = lower(n.category collate "C") and e.rules ->> 'essential' = 'true' offset 0))`
+
 // Policies returns the policies that exist for the keys. With anyCase, it adds those whose category differs only in case.
 func (s *Store) Policies(ctx context.Context, pool *pgxpool.Pool, keys []PolicyKey, anyCase bool) ([]Policy, error) {
 	return s.readPolicies(ctx, pool, policiesSQL, policyKeyColumns.args(keys, anyCase)...)

@@ -211,12 +211,11 @@ func (s *Store) Withdrawable(
 
 // Withdraw also cancels the jobs' fallbacks. A fallback has the category of its primary.
 var essentialCategoriesSQL = register(`
-select p.category from unnest($1::uuid[]) x (id)
- cross join lateral (select n.category, coalesce(n.shared_fallbacks, array[n.fallback_id]) || n.id as jobs
-                       from @notifications n where n.id = x.id offset 0) n
- cross join lateral (select p.category, p.rules from @category_policies p
-                      where p.override = false and p.tenant = '' and p.category = n.category offset 0) p
- where p.rules ->> 'essential' = 'true' and exists (select from @notification_queue q where q.id = any(n.jobs) offset 0)`)
+select n.category from unnest($1::uuid[]) x (id)
+ cross join lateral (select n.tenant, n.category, coalesce(n.shared_fallbacks, array[n.fallback_id]) || n.id as jobs
+                       from @notifications n where n.id = x.id and n.category is not null offset 0) n
+ where ` + IsEssentialSQL + `
+   and exists (select from @notification_queue q where q.id = any(n.jobs) offset 0)`)
 
 // EssentialCategories returns the category of each essential job that is unfinished or has an unfinished fallback.
 func (s *Store) EssentialCategories(ctx context.Context, q Querier, jobs []uuid.UUID) ([]string, error) {

@@ -150,8 +150,7 @@ select q.tenant, q.id
          order by q.next_attempt_at desc limit $4) q
  where $3::text[] && array[q.tenant, $5::text]
    and (select ` + expirySQL + ` is not null
-               and (select p.rules ->> 'essential' = 'true' from @category_policies p
-                     where p.override = false and p.tenant = '' and p.category = n.category collate "C")
+               and ` + IsEssentialSQL + `
           from @notifications n where n.id = q.id)`)
 
 // FindUrgent reads up to limit of the most recently due jobs of a channel and priority. For each of tenants, which can include

@@ -26,8 +26,9 @@ func (s *Store) SuppressionsOfHash(ctx context.Context, q Querier, hash int64) (
 }
 
 var linkCategorySQL = register(`
-select coalesce((select c.definition ->> 'Title' from @user_categories c where c.name = $1), ''),
-       (select p.rules ->> 'essential' = 'true' from @category_policies p where p.category = $1 and not p.override and p.tenant = '') is true`)
+select coalesce((select c.definition ->> 'Title' from @user_categories c where c.name = n.category), ''),
+       ` + IsEssentialSQL + `
+  from (values ($1::text, $2::text)) n (tenant, category)`)
 
 // LinkCategory is what a link's page says about its category.
 type LinkCategory struct {
@@ -36,9 +37,9 @@ type LinkCategory struct {
 }
 
 // ReadLinkCategory returns the zero value for an unknown category.
-func (s *Store) ReadLinkCategory(ctx context.Context, q Querier, name string) (LinkCategory, error) {
+func (s *Store) ReadLinkCategory(ctx context.Context, q Querier, tenant, name string) (LinkCategory, error) {
 	var c LinkCategory
-	err := s.Query(ctx, q, s.sql(linkCategorySQL), []any{name}, func(rows pgx.Rows) error {
+	err := s.Query(ctx, q, s.sql(linkCategorySQL), []any{tenant, name}, func(rows pgx.Rows) error {
 		return scanOptional(rows, &c.Title, &c.Essential)
 	})
 	return c, err

@@ -283,7 +283,7 @@ func (p *planTables) suppressionPlans() map[string]planned {
 	hashes, byAddress := []int64{1, 2}, []string{"suppressions_address"}
 	return map[string]planned{
 		"look up":        {sql: p.store.sql(suppressionsOfSQL), args: []any{hashes}, reads: byAddress},
-		"link category":  {sql: p.store.sql(linkCategorySQL), args: []any{"news"}, reads: []string{"user_categories_pkey", policyByKey}},
+		"link category":  {sql: p.store.sql(linkCategorySQL), args: []any{"a", "news"}, reads: []string{"user_categories_pkey", policyByKey}},
 		"unexpired":      {sql: p.store.sql(unexpiredSuppressionsSQL), args: []any{uuids(p.ids())}, reads: []string{"suppressions_pkey"}},
 		"repeat":         {sql: p.store.sql(repeatOptOutsSQL), args: repeatedOptOutColumns.args([]Suppression{{}}), reads: []string{"suppressions_pkey"}},
 		"redriven":       {sql: p.store.sql(redrivenRecipientsSQL), args: []any{uuids(p.ids())}, reads: []string{jobByID}},

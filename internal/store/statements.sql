@@ -3977,12 +3977,20 @@ with keys as materialized (
 delete from "notifyq".category_usage u using mine where u.job_id = any(array[mine.job_id]);
 
 -- name: store.essentialCategoriesSQL
-select p.category from unnest($1::uuid[]) x (id)
- cross join lateral (select n.category, coalesce(n.shared_fallbacks, array[n.fallback_id]) || n.id as jobs
-                       from "notifyq".notifications n where n.id = x.id offset 0) n
- cross join lateral (select p.category, p.rules from "notifyq".category_policies p
-                      where p.override = false and p.tenant = '' and p.category = n.category offset 0) p
- where p.rules ->> 'essential' = 'true' and exists (select from "notifyq".notification_queue q where q.id = any(n.jobs) offset 0);
+select n.category from unnest($1::uuid[]) x (id)
+ cross join lateral (select n.tenant, n.category, coalesce(n.shared_fallbacks, array[n.fallback_id]) || n.id as jobs
+                       from "notifyq".notifications n where n.id = x.id and n.category is not null offset 0) n
+ where coalesce(
+           (select (e.rules ->> 'essential' = 'true') is true from "notifyq".category_policies e
+             where e.override = false and e.tenant = '' and e.category = n.category collate "C"),
+           not exists (select from "notifyq".category_policies e
+                        where e.override = true and e.tenant = n.tenant collate "C" and e.category = n.category collate "C" offset 0)
+           and exists (select from (select e.category, e.rules from "notifyq".category_policies e
+                                     where e.override = false and e.tenant = ''
+                                       and e.category between upper(n.category collate "C") and lower(n.category collate "C")
+                                     order by e.category limit 1000) e
+                        where lower(e.category collate "C") = lower(n.category collate "C") and e.rules ->> 'essential' = 'true' offset 0))
+   and exists (select from "notifyq".notification_queue q where q.id = any(n.jobs) offset 0);
 
 -- name: store.eventBacklogsSQL
 with recursive backlog(endpoint, untried) as (
@@ -4814,8 +4822,16 @@ select q.tenant, q.id
             cross join lateral (
                 select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
                  where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') is not null
-               and (select p.rules ->> 'essential' = 'true' from "notifyq".category_policies p
-                     where p.override = false and p.tenant = '' and p.category = n.category collate "C")
+               and coalesce(
+           (select (e.rules ->> 'essential' = 'true') is true from "notifyq".category_policies e
+             where e.override = false and e.tenant = '' and e.category = n.category collate "C"),
+           not exists (select from "notifyq".category_policies e
+                        where e.override = true and e.tenant = n.tenant collate "C" and e.category = n.category collate "C" offset 0)
+           and exists (select from (select e.category, e.rules from "notifyq".category_policies e
+                                     where e.override = false and e.tenant = ''
+                                       and e.category between upper(n.category collate "C") and lower(n.category collate "C")
+                                     order by e.category limit 1000) e
+                        where lower(e.category collate "C") = lower(n.category collate "C") and e.rules ->> 'essential' = 'true' offset 0))
           from "notifyq".notifications n where n.id = q.id);
 
 -- name: store.findUsersSQL
@@ -6547,8 +6563,18 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
    and ($5 is null or greatest(o.finished_at, case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end) > $5);
 
 -- name: store.linkCategorySQL
-select coalesce((select c.definition ->> 'Title' from "notifyq".user_categories c where c.name = $1), ''),
-       (select p.rules ->> 'essential' = 'true' from "notifyq".category_policies p where p.category = $1 and not p.override and p.tenant = '') is true;
+select coalesce((select c.definition ->> 'Title' from "notifyq".user_categories c where c.name = n.category), ''),
+       coalesce(
+           (select (e.rules ->> 'essential' = 'true') is true from "notifyq".category_policies e
+             where e.override = false and e.tenant = '' and e.category = n.category collate "C"),
+           not exists (select from "notifyq".category_policies e
+                        where e.override = true and e.tenant = n.tenant collate "C" and e.category = n.category collate "C" offset 0)
+           and exists (select from (select e.category, e.rules from "notifyq".category_policies e
+                                     where e.override = false and e.tenant = ''
+                                       and e.category between upper(n.category collate "C") and lower(n.category collate "C")
+                                     order by e.category limit 1000) e
+                        where lower(e.category collate "C") = lower(n.category collate "C") and e.rules ->> 'essential' = 'true' offset 0))
+  from (values ($1::text, $2::text)) n (tenant, category);
 
 -- name: store.listEndpointsSQL
 select distinct on (w.name) w.name, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, w.reason
@@ -12122,11 +12148,21 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
   from (select exists (select from "notifyq".tenant_purges p where $1::text <> '' and p.tenant = $1 and p.finished_at is null) as purging,
                exists (select from "notifyq".user_notices m where m.tenant = $1 and m.ref = $5::uuid and m.key || '' = any($6::text[])) as retracted,
                coalesce((select c.definition::text from "notifyq".user_categories c where c.name = $4::text), '') as definition,
-               exists (select from "notifyq".category_policies p where p.category = $4 and not p.override and p.tenant = '' and p.rules ->> 'essential' = 'true') as essential,
+               (select coalesce(
+           (select (e.rules ->> 'essential' = 'true') is true from "notifyq".category_policies e
+             where e.override = false and e.tenant = '' and e.category = n.category collate "C"),
+           not exists (select from "notifyq".category_policies e
+                        where e.override = true and e.tenant = n.tenant collate "C" and e.category = n.category collate "C" offset 0)
+           and exists (select from (select e.category, e.rules from "notifyq".category_policies e
+                                     where e.override = false and e.tenant = ''
+                                       and e.category between upper(n.category collate "C") and lower(n.category collate "C")
+                                     order by e.category limit 1000) e
+                        where lower(e.category collate "C") = lower(n.category collate "C") and e.rules ->> 'essential' = 'true' offset 0))
+                  from (values ($1::text, $4::text)) n (tenant, category)) as essential,
                coalesce((select p.rules ->> 'timeZone' from "notifyq".category_policies p
                           where p.override = any(array[false, true]) and p.tenant = any(array['', $1]) and p.category = $4
                             and (not p.override or p.tenant = $1)
-                          order by (not p.override and p.tenant = '' and p.rules ->> 'essential' = 'true') is true desc, p.override desc limit 1), '') as policy_zone,
+                          order by (not p.override and p.rules ->> 'essential' = 'true') is true desc, p.override desc limit 1), '') as policy_zone,
                coalesce((
            select (l.options ->> 'inboxItems')::bigint from "notifyq".tenant_limits l
             where $1 <> '' and l.tenant = any(array[$1, ''])
@@ -12194,8 +12230,18 @@ select count(*) from walk;
 update "notifyq".notice_requests r set options = jsonb_build_object('erased', true) where r.category = $1 and r.user_ids <> '{}';
 
 -- name: users.essentialOfferedSQL
-select p.category from "notifyq".category_policies p
- where p.category = any(array(select c.name from "notifyq".user_categories c order by c.name) || $1::text) and not p.override and p.tenant = '' and p.rules ->> 'essential' = 'true';
+select n.category
+  from (select $1::text, unnest(array(select c.name from "notifyq".user_categories c order by c.name) || $2::text)) n (tenant, category)
+ where coalesce(
+           (select (e.rules ->> 'essential' = 'true') is true from "notifyq".category_policies e
+             where e.override = false and e.tenant = '' and e.category = n.category collate "C"),
+           not exists (select from "notifyq".category_policies e
+                        where e.override = true and e.tenant = n.tenant collate "C" and e.category = n.category collate "C" offset 0)
+           and exists (select from (select e.category, e.rules from "notifyq".category_policies e
+                                     where e.override = false and e.tenant = ''
+                                       and e.category between upper(n.category collate "C") and lower(n.category collate "C")
+                                     order by e.category limit 1000) e
+                        where lower(e.category collate "C") = lower(n.category collate "C") and e.rules ->> 'essential' = 'true' offset 0));
 
 -- name: users.exclusiveLockSQL
 select "notifyq".lock_notices(array[$1::text], true)::text, statement_timestamp(),
@@ -12575,8 +12621,17 @@ select n.key <> $3, n.due_at, max(n.created_at) over ()
  order by n.due_at desc limit 1;
 
 -- name: users.noticeCategorySQL
-select statement_timestamp(), c.definition::text, exists (
-select p.category from "notifyq".category_policies p where p.category = any($1::text[]) and not p.override and p.tenant = '' and p.rules ->> 'essential' = 'true') from "notifyq".user_categories c where c.name = any($1::text[]);
+select statement_timestamp(), c.definition::text, coalesce(
+           (select (e.rules ->> 'essential' = 'true') is true from "notifyq".category_policies e
+             where e.override = false and e.tenant = '' and e.category = n.category collate "C"),
+           not exists (select from "notifyq".category_policies e
+                        where e.override = true and e.tenant = n.tenant collate "C" and e.category = n.category collate "C" offset 0)
+           and exists (select from (select e.category, e.rules from "notifyq".category_policies e
+                                     where e.override = false and e.tenant = ''
+                                       and e.category between upper(n.category collate "C") and lower(n.category collate "C")
+                                     order by e.category limit 1000) e
+                        where lower(e.category collate "C") = lower(n.category collate "C") and e.rules ->> 'essential' = 'true' offset 0))
+  from (values ($1::text, $2::text)) n (tenant, category) join "notifyq".user_categories c on c.name = n.category;
 
 -- name: users.noticeKeysSQL
 select j.id, coalesce((select p.idempotency_key from "notifyq".notifications p where p.id = j.fallback_for), j.idempotency_key, '')
@@ -13059,7 +13114,16 @@ select x.name, coalesce(nullif(u.time_zone, ''),
                           where p.override = any(array[false, true]) and p.tenant = any(array['', $1::text]) and p.category = x.name
                             and (not p.override or p.tenant = $1) order by p.override desc limit 1), 'UTC')
   from unnest($3::text[]) x (name) cross join (select u.time_zone from "notifyq".users u where u.ref = $2::uuid offset 0) u
- where not exists (select from "notifyq".category_policies p where p.category = x.name and not p.override and p.tenant = '' and p.rules ->> 'essential' = 'true' offset 0);
+ where not (select coalesce(
+           (select (e.rules ->> 'essential' = 'true') is true from "notifyq".category_policies e
+             where e.override = false and e.tenant = '' and e.category = n.category collate "C"),
+           not exists (select from "notifyq".category_policies e
+                        where e.override = true and e.tenant = n.tenant collate "C" and e.category = n.category collate "C" offset 0)
+           and exists (select from (select e.category, e.rules from "notifyq".category_policies e
+                                     where e.override = false and e.tenant = ''
+                                       and e.category between upper(n.category collate "C") and lower(n.category collate "C")
+                                     order by e.category limit 1000) e
+                        where lower(e.category collate "C") = lower(n.category collate "C") and e.rules ->> 'essential' = 'true' offset 0)) from (values ($1::text, x.name)) n (tenant, category));
 
 -- name: users.timingsSQL
 select t.ref, t.category, t.channel, coalesce(t.frequency, ''), coalesce(t.quiet_start, 0)::int, coalesce(t.quiet_end, 0)::int

@@ -44,7 +44,7 @@ func Link(ctx context.Context, c *action.Client, token string) (LinkState, error
 		return LinkState{}, err
 	}
 
-	declared, err := c.Store.ReadLinkCategory(ctx, c.Pool, entry.Category)
+	declared, err := c.Store.ReadLinkCategory(ctx, c.Pool, entry.Tenant, entry.Category)
 	if err != nil {
 		return LinkState{}, action.DatabaseError("read subscription", err)
 	}

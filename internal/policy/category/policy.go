@@ -121,7 +121,7 @@ type policyMatch struct {
 	warning string
 }
 
-// loadMatches is like Load, but a key without a policy gets the restrictions of one whose category differs only in case.
+// loadMatches is like Load, but a key without a policy gets part of one whose category differs only in case.
 func loadMatches(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys []store.PolicyKey) (map[store.PolicyKey]policyMatch, error) {
 	rows, err := s.Policies(ctx, pool, withDefaults(keys), true)
 	if err != nil {
@@ -142,8 +142,8 @@ func matchesIn(rows []store.Policy, keys []store.PolicyKey) map[store.PolicyKey]
 	return matches
 }
 
-// matchOtherCase takes only what holds mail back. A misspelled category must not become essential, and SQL finds the expiry and
-// the wait for reports by the exact name. Among several spellings, it prefers lower case.
+// matchOtherCase takes Essential, or else what holds mail back. SQL finds the expiry and the wait for reports by the exact name.
+// Among several spellings, it prefers an essential one, as store.IsEssentialSQL does, and then lower case.
 func matchOtherCase(k store.PolicyKey, rows []store.Policy) policyMatch {
 	var similar []store.Policy
 	for _, row := range rows {
@@ -153,14 +153,21 @@ func matchOtherCase(k store.PolicyKey, rows []store.Policy) policyMatch {
 	}
 
 	slices.SortFunc(similar, func(a, b store.Policy) int { return cmp.Compare(b.Category, a.Category) })
+	for _, row := range similar {
+		if p := Decode(row); p.Essential && !row.Override {
+			p.Rules = Rules{Essential: true}
+			return policyMatch{policy: p, warning: "the job is essential, but the rest of the policy did not apply, " + wrongCase(k, row)}
+		}
+	}
+
 	var m policyMatch
 	for _, row := range similar {
 		other := Key(k.Tenant, row.Category)
 		p := policiesInEffect([]store.PolicyKey{other}, similar)[other]
-		reason := store.WarningCategory + ": " + k.Category + store.WarningHint + row.Category + store.WarningHintEnd
+		reason := wrongCase(k, row)
 
 		restricts := p.Unsubscribe || len(p.Limits) > 0 || len(p.QuietHours) > 0 || p.Err != nil
-		if restricts && !p.Essential {
+		if restricts {
 			p.Rules = Rules{
 				Unsubscribe: p.Unsubscribe,
 				Limits:      p.Limits,
@@ -174,6 +181,11 @@ func matchOtherCase(k store.PolicyKey, rows []store.Policy) policyMatch {
 	}
 
 	return m
+}
+
+// wrongCase ends the warning of a job whose category differs from row's only in case.
+func wrongCase(k store.PolicyKey, row store.Policy) string {
+	return store.WarningCategory + ": " + k.Category + store.WarningHint + row.Category + store.WarningHintEnd
 }
 
 // ForJob returns the policy that workers apply to a job, or nil.

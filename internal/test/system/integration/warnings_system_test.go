@@ -153,18 +153,35 @@ func TestSystemOptOutsCoverCategoriesInAnyCase(t *testing.T) {
 	require.Len(t, s.problems(s.client, notifyqtype.ProblemCategoryMismatch), 1)
 }
 
-func TestSystemOnlyTheExactCategoryIsEssential(t *testing.T) {
+func TestSystemCategoryInAnotherCaseIsEssentialUnlessItHasAPolicy(t *testing.T) {
 	t.Parallel()
 	s := newStage(t)
-	s.ok(s.client.Policies().Set(t.Context(), "login", notifyq.Policy{Essential: true}, operator))
+	s.ok(s.client.Policies().Set(t.Context(), "login", notifyq.Policy{Essential: true, ExpireAfter: time.Minute}, operator))
+	s.ok(s.client.Policies().Set(t.Context(), "logiN", notifyq.Policy{Unsubscribe: true}, operator))
+	s.ok(s.client.ForTenant("club").Policies().Set(t.Context(), "LOGIN", notifyq.Policy{}, operator))
+	s.ok(s.client.ForTenant("shop").Policies().Set(t.Context(), "LogIn", notifyq.Policy{}, operator))
 	entry := notifyq.Suppression{Tenant: "shop", Channel: "EMAIL", Address: annMail, Category: "Login", Reason: notifyq.SuppressionUnsubscribe}
 	s.ok(errorOf(s.client.Suppressions().Add(t.Context(), entry, operator)))
-	essential, other := s.request(inCategoryNamed("login")), s.request(inCategoryNamed("LOGIN"))
+
+	exact := s.request(inCategoryNamed("login"))
 	s.expectCalls(0, "EMAIL")
-	s.expectJob(essential, "SENT")
-	s.expectJob(other, "CANCELLED suppressed")
+	s.expectJob(exact, "SENT")
+
+	other := s.request(inCategoryNamed("LOGIN"))
+	withDefault := s.request(inCategoryNamed("logiN"))
+	withOverride := s.request(inCategoryNamed("LogIn"))
+	s.expectCalls(time.Hour, "EMAIL") // the expiry needs the exact name
+	s.expectJob(other, "SENT")
+	s.expectJob(withDefault, "CANCELLED suppressed")
+	s.expectJob(withOverride, "CANCELLED suppressed")
+	require.Contains(t, s.job(other).Warning, "(did you mean login?)")
+
+	delivery := s.fake.Deliveries()[1]
+	require.True(t, delivery.Essential)
+	require.Empty(t, delivery.UnsubscribeURL)
 
 	ctx, warnings := s.client.WithWarnings(t.Context())
+	s.ok(s.client.Policies().Delete(ctx, "logiN", operator))
 	s.ok(s.client.Policies().Set(ctx, "Login", notifyq.Policy{}, operator))
 	require.Contains(t, warnings(), `"login" has a separate policy`)
 }

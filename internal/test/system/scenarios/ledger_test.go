@@ -307,11 +307,15 @@ func (s settings) paused(j *job) bool {
 		s.find("pause-group tenant=%s group=%s", j.Tenant, j.Group).exists() || s.find("pause-group-all group=%s", j.Group).exists()
 }
 
-// policy returns the tenant's override, unless there is none or the default is essential.
+// policy returns the tenant's override, unless there is none or the default is essential. A category with neither is essential
+// if its name in lower case is.
 func (s settings) policy(j *job) step {
 	fallback, override := s.find("policy category=%s", j.Category), s.find("policy category=%s tenant=%s", j.Category, j.Tenant)
 	if override.exists() && !fallback.has("essential") {
 		return override
+	}
+	if !fallback.exists() && s.essentialCategory(strings.ToLower(j.Category)) {
+		return newStep("policy essential")
 	}
 	return fallback
 }
