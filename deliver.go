@@ -747,7 +747,7 @@ func wrapsAmbiguous(err error) bool {
 
 const warningPlaceholderRemoved = "the unsubscribe placeholder was removed, because this job has no link"
 
-// resultOf is engineResult with the copies that the pre-send checks dropped and the addresses to suppress.
+// resultOf is engineResult with the copies that the pre-send checks dropped and the changes to the suppression list.
 func (w *Worker) resultOf(ctx context.Context, job *engine.Job, receipt Receipt, err error) engine.Result {
 	if err == nil && w.losesLinkToCC(job) {
 		job.Warning = joinWarnings(optout.CCWarning, job.Warning)
@@ -772,7 +772,22 @@ func (w *Worker) resultOf(ctx context.Context, job *engine.Job, receipt Receipt,
 	}
 
 	w.suppressRefused(&result, job, receipt, err)
+	if result.Class == engine.ClassSent {
+		result.Disproved = disprovedRefusals(job)
+	}
 	return result
+}
+
+// disprovedRefusals returns the entries that the success of job shows to be outdated. Another provider's success shows
+// nothing, because many accept any address and report its bounce later.
+func disprovedRefusals(job *engine.Job) []store.DisprovedRefusal {
+	var disproved []store.DisprovedRefusal
+	for i := range job.PassedRefusals {
+		if entry := &job.PassedRefusals[i]; entry.Provider == job.Provider() {
+			disproved = append(disproved, store.DisprovedRefusal{Entry: entry, JobID: job.ID, Token: job.Token})
+		}
+	}
+	return disproved
 }
 
 // retryMayDuplicate reports whether the call may have been accepted, and the service may not recognize its retry.

@@ -8,6 +8,7 @@ import (
 
 // Suppression stops notifications to one address on one channel. Workers check it before every attempt, and end a
 // matching job as CANCELLED with the reason "suppressed". The job is FAILED instead if a redrive would remove the entry.
+// Such an entry is also removed when the provider that caused it accepts a login code or an essential job to the address.
 // An unsubscribe, a complaint or a manual entry also covers the channel's subchannels. See [docs/guides/suppressions.md].
 //
 // [docs/guides/suppressions.md]: https://github.com/notifyq/notifyq/blob/main/docs/guides/suppressions.md

@@ -243,6 +243,9 @@ type Result struct {
 	OptOut       string              // the suppression reason, if the refusal may be an opt-out
 	Suppressions []store.Suppression // to store with the outcome
 
+	// Disproved has the entries to remove, because their provider has accepted the job.
+	Disproved []store.DisprovedRefusal
+
 	// The engine sets the rest.
 	CircuitOpen bool
 	Refunded    bool // the failure is not the job's fault, and uses no attempt

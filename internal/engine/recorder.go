@@ -89,12 +89,13 @@ const (
 // was any.
 func stripProviderData(o *outcome) bool {
 	r := &o.result
-	had := r.Error+r.ErrorCode+r.ProviderID+r.Warning != "" || r.Suppressions != nil
+	had := r.Error+r.ErrorCode+r.ProviderID+r.Warning != "" || r.Suppressions != nil || r.Disproved != nil
 	r.Error = ""
 	r.ErrorCode = ""
 	r.ProviderID = ""
 	r.Warning = ""
 	r.Suppressions = nil
+	r.Disproved = nil
 	return had
 }
 
@@ -131,6 +132,9 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 	defer cancel()
 
 	if err := r.storeSuppressions(ctx, batch); err != nil {
+		return writeback.Written{}, err
+	}
+	if err := r.removeDisproved(ctx, batch); err != nil {
 		return writeback.Written{}, err
 	}
 
@@ -280,6 +284,19 @@ func (r *recorder) storeSuppressions(ctx context.Context, batch []outcome) error
 	}
 
 	return r.engine.cfg.Store.RecordSuppressions(ctx, r.engine.cfg.Pool, entries)
+}
+
+// removeDisproved follows storeSuppressions, so that an entry stays if the same batch repeats it. It is safe to repeat.
+func (r *recorder) removeDisproved(ctx context.Context, batch []outcome) error {
+	var refusals []store.DisprovedRefusal
+	for i := range batch {
+		refusals = append(refusals, batch[i].result.Disproved...)
+	}
+
+	if refusals == nil {
+		return nil
+	}
+	return r.engine.cfg.Store.RemoveDisprovedRefusals(ctx, r.engine.cfg.Pool, refusals)
 }
 
 // mayBeAccepted reports whether the provider may have accepted the job although the call failed.

@@ -123,6 +123,9 @@ type Claimed struct {
 	Warning         string   // set by a check, and stored if the job is sent
 	Senders         []string // the tenant's stored list of senders, set by a check; nil if it has none
 
+	// PassedRefusals is set by a check. It has the recipient's entries that the job passes, and that a redrive would remove.
+	PassedRefusals []Suppression
+
 	// FirstOwnJob is zero in an original database. Jobs with lower IDs came with a copy; see Origin.FirstOwnJob.
 	FirstOwnJob uuid.UUID
 

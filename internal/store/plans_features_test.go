@@ -281,6 +281,7 @@ func (p *planTables) deliverabilityPlans() map[string]planned {
 
 func (p *planTables) suppressionPlans() map[string]planned {
 	hashes, byAddress := []int64{1, 2}, []string{"suppressions_address"}
+	disproved := disprovedRefusalColumns.args([]DisprovedRefusal{{Entry: &Suppression{}}})
 	return map[string]planned{
 		"look up":        {sql: p.store.sql(suppressionsOfSQL), args: []any{hashes}, reads: byAddress},
 		"link category":  {sql: p.store.sql(linkCategorySQL), args: []any{"a", "news"}, reads: []string{"user_categories_pkey", policyByKey}},
@@ -289,6 +290,8 @@ func (p *planTables) suppressionPlans() map[string]planned {
 		"redriven":       {sql: p.store.sql(redrivenRecipientsSQL), args: []any{uuids(p.ids())}, reads: []string{jobByID}},
 		"refusals":       {sql: p.store.sql(removeRefusalsSQL), args: []any{uuids(p.ids())}, reads: []string{"suppressions_pkey"}},
 		"confirm":        {sql: p.store.sql(confirmRefusalsSQL), args: []any{uuids(p.ids())}, reads: []string{"suppressions_pkey"}},
+		"refused again":  {sql: p.store.sql(repeatRefusalsSQL), args: []any{uuids(p.ids())}, reads: []string{"suppressions_pkey"}},
+		"disproved":      {sql: p.store.sql(removeDisprovedRefusalsSQL), args: disproved, reads: []string{"suppressions_pkey", queueByID}},
 		"erase bounces":  {sql: p.store.sql(eraseUndeliverableSQL), args: []any{hashes, "a"}, reads: byAddress},
 		"hash shared":    {sql: p.store.sql(hashSharedSuppressionsSQL), args: []any{hashes}, reads: byAddress},
 		"erase opt-outs": {sql: p.store.sql(eraseOptOutsSQL), args: []any{hashes, "a"}, reads: byAddress},

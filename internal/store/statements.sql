@@ -9473,6 +9473,18 @@ insert into "notifyq".processes (id, role, name, settings, seen_at)
 select $2::uuid, 'relay', name, settings, seen_at from stopped
 returning 1;
 
+-- name: store.removeDisprovedRefusalsSQL
+with unchanged as materialized (
+    select s.id from (select unnest($1::uuid[]) as id, unnest($2::timestamptz[]) as created_at, unnest($3::timestamptz[]) as expires_at, unnest($4::timestamptz[]) as repeated_at, unnest($5::uuid[]) as job_id, unnest($6::uuid[]) as token) x
+     cross join lateral (select from "notifyq".notification_queue q where q.id = x.job_id and q.claim_token = x.token offset 0) q
+     cross join lateral (select s.id from "notifyq".suppressions s
+                          where s.id = x.id and s.refused and s.may_be_opt_out is not true
+                            and (greatest(s.created_at), greatest(s.expires_at), s.repeated_at)
+                                is not distinct from (x.created_at, x.expires_at, x.repeated_at)
+                            for update skip locked) s
+)
+delete from "notifyq".suppressions s using unchanged where s.id = any(array[unchanged.id]);
+
 -- name: store.removeProcessSQL
 delete from "notifyq".processes where id = $1;
 
@@ -9557,6 +9569,9 @@ update "notifyq".suppressions s
    set source = case when s.source = x.source then s.source end, refused = case when x.refused then s.refused end,
        repeated_at = greatest(s.repeated_at, least(x.created_at, statement_timestamp()))
   from unnest($1::uuid[], $2::text[], $3::boolean[], $4::timestamptz[]) x (id, source, refused, created_at) where s.id = any(array[x.id]);
+
+-- name: store.repeatRefusalsSQL
+update "notifyq".suppressions s set repeated_at = statement_timestamp() where s.id = any($1::uuid[]) and s.refused;
 
 -- name: store.replaceGroupSQL
 select * from "notifyq".replace_group($1, $2, $3::uuid[]);

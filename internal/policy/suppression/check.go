@@ -58,6 +58,8 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) err
 	if err != nil {
 		return err
 	}
+
+	found.notePassedRefusals(jobs)
 	if found.isEmpty() {
 		return nil
 	}

@@ -29,6 +29,21 @@ func (RefusalCheck) Decide(_ context.Context, _ time.Time, jobs []*presend.Job) 
 	return nil
 }
 
+// notePassedRefusals gives each job the entries that its success would disprove. It replaces those of an earlier check, which
+// may have seen another Web Push endpoint. A success says nothing about a cc or bcc, which the server may have refused.
+func (l *batchLookup) notePassedRefusals(jobs []*presend.Job) {
+	for i, j := range jobs {
+		j.PassedRefusals = nil
+		for _, address := range l.recipientOf(i) {
+			for _, e := range l.entries[address] {
+				if e.IsRefusalFor(j.Claimed) && !l.exemptions[j].blocks(&e, j.Claimed) {
+					j.PassedRefusals = append(j.PassedRefusals, e)
+				}
+			}
+		}
+	}
+}
+
 // RefusedForms returns the function that finds the addresses which a refusal of a job may have suppressed. international
 // returns the canonical international form of a national phone number, or "".
 func RefusedForms(canonical, international func(channel, address string) string) store.AddressesOf {

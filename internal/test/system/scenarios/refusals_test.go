@@ -30,7 +30,14 @@ func (a action) mayForgetRefusal() bool {
 	return slices.Contains([]string{"erase", "erase-user", "erase-cc", "purge"}, a.verb)
 }
 
-// An address that a provider has refused as dead gets only essential messages and login codes, until an operator acts.
+// mayDisprove reports whether c may have shown that the address of a refusal works.
+func (c *call) mayDisprove(refusal *call) bool {
+	sameAddress := c.Tenant == refusal.Tenant && c.Channel == refusal.Channel && c.person() == refusal.person()
+	return c.acknowledged() && sameAddress && c.provider == refusal.provider && c.start.seq > refusal.start.seq
+}
+
+// An address that a provider has refused as dead gets only essential messages and login codes, until the provider accepts one
+// of them or an operator acts.
 func refusedAddressesAreNotCalled(l *ledger, fail failFunc) {
 	for _, c := range l.calls {
 		if c.messages[0].endpoint() != "" || l.runs[c.start.run].sometimes(func(s settings) bool { return s.exempt(c.job) }) {
@@ -46,7 +53,8 @@ func refusedAddressesAreNotCalled(l *ledger, fail failFunc) {
 			removed := slices.ContainsFunc(l.actions, func(a action) bool {
 				return a.begin.seq < c.start.seq && (a.mayForgetRefusal() || a.mayRemoveRefusal() && a.begin.seq > refusal.start.seq)
 			})
-			if !removed {
+			disproved := slices.ContainsFunc(l.calls, func(e *call) bool { return e.end.seq < c.start.seq && e.mayDisprove(refusal) })
+			if !removed && !disproved {
 				fail("%v follows %v", c, refusal)
 			}
 		}
@@ -56,7 +64,21 @@ func refusedAddressesAreNotCalled(l *ledger, fail failFunc) {
 // failedByRefusal reports whether the job's address was refused after its last redrive, which has removed any earlier entry.
 func (l *ledger) failedByRefusal(j *job) bool {
 	return l.ever(func(s settings) bool { return !s.exempt(j) }) && slices.ContainsFunc(l.calls, func(c *call) bool {
-		return l.refusedAsDead(c, j) && !l.runs[c.start.run].end.at.Before(j.LastRedrivenAt)
+		return l.refusedAsDead(c, j) && !l.runs[c.start.run].end.at.Before(j.LastRedrivenAt) && !l.disprovedBefore(c, j)
+	})
+}
+
+// disprovedBefore reports whether a success has certainly removed the entry of a refusal before j ended. The refusal, the
+// success and the end must be in separate runs. Another refusal may have left the entry with another provider.
+func (l *ledger) disprovedBefore(refusal *call, j *job) bool {
+	sharesEntry := func(c *call) bool { return l.refusedAsDead(c, j) && c.provider != refusal.provider }
+	if j.has("browser") || slices.ContainsFunc(l.calls, sharesEntry) {
+		return false
+	}
+
+	return slices.ContainsFunc(l.calls, func(c *call) bool {
+		between := refusal.start.run < c.start.run && c.start.run < l.runAt(j.endedAt())
+		return between && l.runs[c.start.run].complete && c.mayDisprove(refusal)
 	})
 }
 
