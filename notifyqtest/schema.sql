@@ -1542,6 +1542,14 @@ begin
             select c.rules into rules from {{.Schema}}.category_policies c
              where c.override in (false, true) and c.tenant in ('', f.tenant) and c.category = f.category and (c.tenant = f.tenant or not c.override)
              order by c.rules @> '{"essential": true}' desc, c.override desc limit 1;
+            if not found then -- mirrors store.IsEssentialSQL
+                select '{"essential": true}' into rules
+                  from (select c.category, c.rules from {{.Schema}}.category_policies c
+                         where not c.override and c.tenant = ''
+                           and c.category between upper(f.category collate "C") and lower(f.category collate "C")
+                         order by c.category limit 1000) c
+                 where lower(c.category collate "C") = lower(f.category collate "C") and c.rules @> '{"essential": true}' limit 1;
+            end if;
         end if;
 
         -- Mirrors suppression.Exemption. The pre-send checks stop a login code's fallback after an opt-out of its own category.
@@ -3822,7 +3830,7 @@ CREATE VIEW notification_jobs AS
 COMMENT ON FUNCTION backlog_room(text,integer,timestamp with time zone) IS 'constraint request_needs_newer_relay';
 COMMENT ON FUNCTION change_tenant_key(text,text,text,bytea,text[],bigint,text,text) IS 'changed in notifyq schema 80';
 COMMENT ON FUNCTION check_event_row(uuid,smallint,integer,smallint,text,text,bytea,integer,uuid,text,timestamp with time zone,timestamp with time zone,text) IS 'marked in notifyq schema 85';
-COMMENT ON FUNCTION check_invariants() IS 'notifyq schema version 88';
+COMMENT ON FUNCTION check_invariants() IS 'notifyq schema version 89';
 COMMENT ON FUNCTION check_limits(text,integer) IS 'constraint job_needs_newer_worker';
 COMMENT ON FUNCTION parse_recipient(text,text) IS 'changed in notifyq schema 73';
 COMMENT ON FUNCTION publish(text,text,text,jsonb,boolean,text,uuid,bytea) IS 'changed in notifyq schema 62';
@@ -3837,4 +3845,4 @@ GRANT EXECUTE ON FUNCTION check_notification_row(text,text,text,smallint,smallin
 GRANT EXECUTE ON FUNCTION check_queue_row(smallint,smallint,smallint,smallint,integer,uuid,text,timestamp with time zone,timestamp with time zone,timestamp with time zone,timestamp with time zone,timestamp with time zone) TO pg_write_all_data;
 GRANT EXECUTE ON FUNCTION record_erasure(text[],text,text,text,integer) TO pg_write_all_data;
 GRANT EXECUTE ON FUNCTION refuse_row(text) TO pg_write_all_data;
-INSERT INTO schema_version (version) VALUES (88);
+INSERT INTO schema_version (version) VALUES (89);

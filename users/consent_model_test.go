@@ -362,7 +362,16 @@ func newStory(a *app, root *notifyq.Client, seed int) *story {
 	s.note("bob has %s", s.bob.address)
 
 	s.mailTo("news", s.first, `{"text": "link"}`)
-	s.notify(news(s.first, s.ann.id))
+	_, err := s.queue.Schedule(s.t.Context(), notifyq.Notification{
+		IdempotencyKey: s.first,
+		Channel:        email,
+		Category:       "news",
+		Recipient:      s.first,
+		User:           s.ann.id,
+		Payload:        []byte(`{"text": "link"}`),
+	})
+	require.NoError(s.t, err)
+
 	seen := len(s.provider.Deliveries())
 	require.Len(s.t, s.run(0), 2)
 	for _, d := range s.provider.Deliveries()[seen:] {

@@ -152,6 +152,14 @@ begin
             select c.rules into rules from {{.Schema}}.category_policies c
              where c.override in (false, true) and c.tenant in ('', f.tenant) and c.category = f.category and (c.tenant = f.tenant or not c.override)
              order by c.rules @> '{"essential": true}' desc, c.override desc limit 1;
+            if not found then -- mirrors store.IsEssentialSQL
+                select '{"essential": true}' into rules
+                  from (select c.category, c.rules from {{.Schema}}.category_policies c
+                         where not c.override and c.tenant = ''
+                           and c.category between upper(f.category collate "C") and lower(f.category collate "C")
+                         order by c.category limit 1000) c
+                 where lower(c.category collate "C") = lower(f.category collate "C") and c.rules @> '{"essential": true}' limit 1;
+            end if;
         end if;
 
         -- Mirrors suppression.Exemption. The pre-send checks stop a login code's fallback after an opt-out of its own category.

@@ -22,6 +22,16 @@ func TestEssentialCodeArrivesByEmailAfterAStop(t *testing.T) {
 	s.expectJob(s.job(code).FallbackID, "SENT")
 }
 
+func TestCodeThatIsEssentialInAnotherCaseArrivesByEmailAfterAStop(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	s.setNews(notifyq.Policy{Essential: true})
+	s.suppress("SMS", annPhone, notifyq.SuppressionStop)
+	code := s.request(asSMSOrEmail, inCategoryNamed("News"))
+	s.expectCalls(0, "EMAIL")
+	s.expectJob(s.job(code).FallbackID, "SENT")
+}
+
 func TestBounceAfterATimeoutStartsTheFallback(t *testing.T) {
 	t.Parallel()
 	s := newStage(t)
