@@ -49,7 +49,7 @@ func TestSystemRollingUpgradeWithApplicationEvents(t *testing.T) {
 func TestSystemRollingUpgradeWithForwardedRequests(t *testing.T) {
 	begin(t)
 	ctx := t.Context()
-	r := newRolling(t)
+	r := newRolling(t, "WEBHOOK_TOPICS=*")
 	old := r.released("notifyq-worker")
 	r.awaitReady(old)
 	r.migrate()
