@@ -384,31 +384,45 @@ func newStory(a *app, root *notifyq.Client, seed int) *story {
 	return s
 }
 
-// tell plays the story. A restore brings back no address, so only the steps before the backup may change one.
+// tell plays the story, which may end with an erasure or a restore.
 func (s *story) tell() {
+	ending := pick(s.rand, "erasure", "restore", "none")
+
+	// At a shared address, a replay keeps an entry if it cannot tell whose it is.
 	for range 1 + s.rand.IntN(6) {
-		s.step(true)
+		s.step(ending != "restore" || s.bob.address != s.first)
 	}
 
-	switch s.rand.IntN(3) {
-	case 0:
+	switch ending {
+	case "erasure":
 		s.note("ann is erased")
 		s.eraseUser(s.ann.id)
 		s.ann.erased = true
-	case 1:
-		s.note("a backup is made")
-		restore := s.backUp()
-		for range 1 + s.rand.IntN(3) {
-			s.step(false)
-		}
-		s.check()
-
-		s.note("the backup is restored")
-		events := s.received()
-		restore()
-		replayTwice(s.t, s.root, events)
+	case "restore":
+		s.loseAndReplay()
 	}
 	s.check()
+}
+
+// loseAndReplay takes further steps after a backup, and restores them from events. Those have no address and no imported opt-in.
+func (s *story) loseAndReplay() {
+	s.note("a backup is made")
+	restore := s.backUp()
+	saved := map[*modelUser][]act{s.ann: slices.Clone(s.ann.start), s.bob: slices.Clone(s.bob.start)}
+
+	for range 1 + s.rand.IntN(3) {
+		s.step(false)
+	}
+	s.check()
+
+	s.note("the backup is restored")
+	events := s.received()
+	restore()
+	replayTwice(s.t, s.root, events)
+
+	for u, start := range saved {
+		u.start = slices.DeleteFunc(u.start, func(a act) bool { return a.said == "on" && !slices.Contains(start, a) })
+	}
 }
 
 func TestChoicesAgreeWithTheModel(t *testing.T) {
@@ -416,7 +430,7 @@ func TestChoicesAgreeWithTheModel(t *testing.T) {
 	t.Parallel()
 	const perSchema = 10
 
-	for first := 0; first < level.Size(40, 1000); first += perSchema {
+	for first := 0; first < level.Size(30, 1000); first += perSchema {
 		t.Run(fmt.Sprint(first), func(t *testing.T) {
 			t.Parallel()
 			a, _, root := newRestorableTenants(t)

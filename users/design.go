@@ -46,14 +46,13 @@ package users
 //     Seeing them would take a lock that conflicts with Notify, and that would also block login codes.
 //   - A pause writes no item. Readers compare an item with its group's pauses. A resumed item gets a new ID, and first_id
 //     links it to its jobs. The first reader also clears an expired item.
-//   - Preferences have their own table, because a suppression can say only "off". The latest choice wins, and an
-//     unsubscribe from a past address counts as a choice. A whole channel is a choice with an empty category, and turning
-//     it on deletes that row. The opt-out of a whole category is in columns of its channels' rows, so that the previous
-//     release also erases it.
-//   - An opt-out is stored once. internal/store/opt_outs.go derives its suppression entries when the pre-send checks or the list
-//     reads them. Stored copies would need to follow every change of address. Erasure and purges store the entries as
-//     hashes before they delete their sources. Such an entry spares the users who already had the address. An entry that
-//     is imported with its address spares nobody, because its user is unknown.
+//   - Preferences have their own table, because a suppression can say only "off". It has one row for each choice, which
+//     store.StoreChoices writes. Package internal/base/consent decides what they mean. An unsubscribe from a past address and a
+//     waiting sign-up's opt-out are further choices in its input.
+//   - An opt-out is stored once. internal/store/opt_outs.go derives its suppression entries when the list is read. Stored copies
+//     would need to follow every change of address. Erasure and purges store the entries as hashes before they delete their
+//     sources. Such an entry spares the users who already had the address. An entry that is imported with its address spares
+//     nobody, because its user is unknown.
 //   - A dead device is hidden for a week before it is removed. Its row names the suppression, and queries skip it while
 //     that exists. No way of removing a suppression therefore needs to know about devices.
 //   - A user's tokens and links are signed with a secret in the user's row. Erasure therefore revokes them, and no key is

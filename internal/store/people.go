@@ -62,12 +62,14 @@ var (
 	peopleByKeySQL = register(peopleTemplate, "{current}", "true", "{users}",
 		`select * from unnest($1::text[], $2::text[]::uuid[]) x (tenant, ref)`)
 
+	// An erasure has hashed its user's opt-outs, and has deleted the opt-ins that overrode her past addresses' entries.
 	peopleByAddressSQL = register(peopleTemplate, "{current}", "true", "{users}",
 		`select distinct k.tenant, k.ref from (select k.tenant, k.ref from @user_contacts k where k.canonical = any($1::text[]) offset 0) k
           where coalesce(k.tenant = $2::text, true)
             and (exists (select from @user_preferences p where p.tenant = k.tenant and p.ref = k.ref offset 0)
                  or exists (select from @user_contacts o
-                             where o.tenant = k.tenant and o.ref = k.ref and o.removed_at is not null and not o.device offset 0))`)
+                             where o.tenant = k.tenant and o.ref = k.ref and o.removed_at is not null and not o.device offset 0))
+            and not exists (select from @users u where u.ref = k.ref and u.erasing offset 0)`)
 
 	peopleInRangeSQL = register(peopleTemplate, "{current}", "true", "{users}",
 		`select u.tenant, u.ref from @users u where u.ref between $1::uuid and $2::uuid`)

@@ -71,7 +71,7 @@ func TestSystemPlansOfPurges(t *testing.T) {
 	}
 	plans["choices of users"] = people(choicesOfUsersSQL, []any{refs}, "users_ref")
 	plans["people by key"] = people(peopleByKeySQL, []any{[]string{tenant}, refs})
-	plans["people by address"] = people(peopleByAddressSQL, []any{[]string{"a"}, tenant}, "user_contacts_past")
+	plans["people by address"] = people(peopleByAddressSQL, []any{[]string{"a"}, tenant}, "user_contacts_past", "users_ref")
 	plans["people in range"] = people(peopleInRangeSQL, []any{pgUUID(uuid.Nil), pgUUID(uuid.Nil)}, "users_ref")
 	plans["store choices"] = planned{
 		sql:   sql(storeChoicesSQL),

@@ -7497,7 +7497,8 @@ select u.tenant, u.ref, array(select concat_ws(chr(9), p.category, p.channel, ca
           where coalesce(k.tenant = $2::text, true)
             and (exists (select from "notifyq".user_preferences p where p.tenant = k.tenant and p.ref = k.ref offset 0)
                  or exists (select from "notifyq".user_contacts o
-                             where o.tenant = k.tenant and o.ref = k.ref and o.removed_at is not null and not o.device offset 0)) offset 0) u;
+                             where o.tenant = k.tenant and o.ref = k.ref and o.removed_at is not null and not o.device offset 0))
+            and not exists (select from "notifyq".users u where u.ref = k.ref and u.erasing offset 0) offset 0) u;
 
 -- name: store.peopleByKeySQL
 select u.tenant, u.ref, array(select concat_ws(chr(9), p.category, p.channel, case when (p.reset_at >= p.changed_at) is true then 'cleared' when p.enabled then 'on' else 'off' end,

@@ -280,9 +280,6 @@ func TestSystemReleasedDataObeysEveryChoice(t *testing.T) {
 
 			for _, channel := range channels {
 				c.assertReceived(user, "news", channel, "users-job")
-				if user == "moved" && channel == notifyq.ChannelEmail {
-					continue // the entry of a past address does not stop a job that names only the new one
-				}
 				c.assertReceived(user, "news", channel, "plain-job")
 			}
 		}
