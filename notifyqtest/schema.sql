@@ -402,7 +402,7 @@ CREATE TABLE notice_requests (
 CREATE INDEX notice_requests_addresses ON notice_requests USING gin (address_keys(tenant, jsonb_path_query_array(COALESCE(new_users, '[]'::jsonb), '$[*]."addresses".*'::jsonpath))) WITH (fastupdate=off) WHERE COALESCE(new_users, '[]'::jsonb) <> '[]'::jsonb;
 CREATE INDEX notice_requests_any_opt_out ON notice_requests ((ARRAY[tenant])) WHERE jsonb_path_match(new_users, '($[*]."preferences"[*]."enabled" == false)'::jsonpath);
 CREATE INDEX notice_requests_any_sign_up ON notice_requests ((ARRAY[tenant])) WHERE ended_at IS NULL AND jsonb_typeof(new_users) = 'array'::text;
-CREATE INDEX notice_requests_any_unread ON notice_requests ((ARRAY[tenant])) WHERE ended_at IS NULL AND jsonb_typeof(new_users) = 'array'::text AND opt_outs_kept IS NULL;
+CREATE INDEX notice_requests_any_unread ON notice_requests ((ARRAY[tenant])) WHERE num_nonnulls(ended_at, opt_outs_kept) = 0 AND jsonb_typeof(new_users) = 'array'::text;
 CREATE INDEX notice_requests_due ON notice_requests (priority, tenant, next_attempt_at) WHERE ended_at IS NULL AND NOT postponed;
 CREATE INDEX notice_requests_ended ON notice_requests (ended_at) WHERE ended_at IS NOT NULL;
 CREATE INDEX notice_requests_group ON notice_requests (group_name, tenant, created_at) WHERE group_name IS NOT NULL;
@@ -1085,10 +1085,10 @@ CREATE TABLE user_preferences (
     CONSTRAINT user_preferences_pkey PRIMARY KEY (tenant, ref, category, channel)
 );
 CREATE INDEX user_preferences_category_off ON user_preferences (category_off_at) WHERE category_off_at IS NOT NULL AND channel <> ''::text;
-CREATE INDEX user_preferences_listed ON user_preferences (GREATEST(source_at, changed_at)) WHERE NOT enabled AND channel <> ''::text;
+CREATE INDEX user_preferences_listed ON user_preferences (GREATEST(source_at, changed_at)) WHERE NOT enabled AND channel <> ''::text AND GREATEST(source_at, changed_at) IS NOT NULL;
 CREATE INDEX user_preferences_off ON user_preferences (changed_at) WHERE NOT enabled AND channel <> ''::text;
 CREATE INDEX user_preferences_tenant_category_off ON user_preferences (tenant, category_off_at) WHERE category_off_at IS NOT NULL AND category <> ''::text;
-CREATE INDEX user_preferences_tenant_listed ON user_preferences (tenant, GREATEST(source_at, changed_at)) WHERE NOT enabled;
+CREATE INDEX user_preferences_tenant_listed ON user_preferences (tenant, GREATEST(source_at, changed_at)) WHERE NOT enabled AND GREATEST(source_at, changed_at) IS NOT NULL;
 CREATE INDEX user_preferences_tenant_off ON user_preferences (tenant, changed_at) WHERE NOT enabled;
 
 -- Users and their choices, kept until the user is erased.

@@ -177,7 +177,7 @@ func (s *story) choose(u *modelUser, t topic, enabled bool) {
 
 	// An opt-in removes her address's entry for the same thing. Its other users keep the opt-out.
 	keepEntries(func(a act) bool {
-		isHers := a.address == u.address || (u == s.ann && a.address != s.bob.address)
+		isHers := a.address == u.address || (u == s.ann && a.address != s.bob.address && a.category != "*")
 		return isHers && a.category == t.category && t.covers(a.topic)
 	}, s.ann, s.bob)
 

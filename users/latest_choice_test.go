@@ -204,3 +204,61 @@ func TestSignUpsAtTheCapHoldBackNoReceipts(t *testing.T) {
 	require.Eventually(t, func() bool { return len(a.provider.Deliveries()) == receipts }, patience, 10*time.Millisecond)
 	require.Equal(t, requests*perRequest/10, a.count("suppressions"))
 }
+
+func TestOptInKeepsAnExpiringUnsubscribeOfASharedAddress(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.put(person("ann", home), person("bob", home))
+	pause := notifyq.Suppression{Channel: email, Address: home, Reason: notifyq.SuppressionUnsubscribe, ExpiresAt: time.Now().Add(time.Hour)}
+	require.NoError(t, second(a.queue.Suppressions().Add(t.Context(), pause, op)))
+
+	require.Equal(t, notifyq.SuppressionUnsubscribe, a.setChannel("ann", true)[0].Blocked)
+	require.Empty(t, a.reached(home, "bob"))
+
+	a.run(2 * time.Hour)
+	require.Equal(t, []string{"address", "ann", "bob"}, a.reached(home, "ann", "bob"))
+}
+
+func TestTurningAllEmailOnKeepsTheUnsubscribeOfAPastAddress(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.put(person("ann", "typo@example.com"))
+	a.put(person("ann", home))
+	a.unsubscribe("typo@example.com", "")
+
+	a.setChannel("ann", true)
+	require.Equal(t, []string{"address", "ann"}, a.reached(home, "ann"))
+	require.Empty(t, a.reached("typo@example.com"))
+}
+
+func TestHashOfASignUpGoesWhenSheIsStoredUnlessAnErasureNeedsIt(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	for hashes, erase := range []bool{false, true} {
+		root := newApp(t, users.Via{Channel: email})
+		a := root.tenant("acme")
+		a.put(person("old", home))
+		a.capUsers(root, 1)
+
+		for range 2 {
+			a.signUp(inAcme, newUsers(entry("ann", home, noNews), entry("bob", home)))
+			a.run(0)
+		}
+		require.Equal(t, 1, a.count("suppressions"))
+
+		if erase {
+			a.prefer("old", email, false)
+			require.NoError(t, second(a.queue.EraseRecipient(t.Context(), home)))
+			a.signUp(inAcme, newUsers(entry("cem", home, noNews)))
+		}
+
+		a.capUsers(root, 10)
+		a.run(time.Hour)
+		require.Equal(t, hashes, a.count("suppressions"))
+		if !erase {
+			require.Equal(t, []string{"bob"}, a.reached(home, "ann", "bob"))
+		}
+	}
+}

@@ -66,25 +66,30 @@ func isLatestChoice(optOut consent.Choice, chosen consent.Choices) bool {
 // importPreferences stores the choices of rows[i] for the locked user refs[i].
 func (c *Client) importPreferences(ctx context.Context, q store.Querier, rows []*userRow, refs []string) error {
 	var choices []store.NewChoice
-	var optingOut []string
 	for i, row := range rows {
 		for _, ch := range row.choices {
 			ch.Ref = uuid.MustParse(refs[i])
 			ch.UserID = row.ID
 			choices = append(choices, ch)
 		}
-
-		if slices.ContainsFunc(row.choices, func(ch store.NewChoice) bool { return ch.State == consent.Off }) {
-			optingOut = append(optingOut, refs[i])
-		}
 	}
 
-	if optingOut != nil {
+	if optingOut := refsWithOptOuts(rows, refs); optingOut != nil {
 		if err := c.lockChoices(ctx, q, optingOut...); err != nil {
 			return err
 		}
 	}
 	return c.store.StoreChoices(ctx, q, choices)
+}
+
+func refsWithOptOuts(rows []*userRow, refs []string) []string {
+	var optingOut []string
+	for i, row := range rows {
+		if slices.ContainsFunc(row.choices, func(ch store.NewChoice) bool { return ch.State == consent.Off }) {
+			optingOut = append(optingOut, refs[i])
+		}
+	}
+	return optingOut
 }
 
 const lockChosenSQL = `
@@ -128,7 +133,14 @@ func (c *Client) importSignUps(ctx context.Context, signUps []*signUp) (unstored
 			return err
 		}
 
-		return c.importPreferences(ctx, q, rows, refs)
+		if err := c.importPreferences(ctx, q, rows, refs); err != nil {
+			return err
+		}
+
+		if optingOut := refsWithOptOuts(rows, refs); optingOut != nil {
+			return c.store.RemoveHashedSignUps(ctx, q, c.tenant, optingOut)
+		}
+		return nil
 	})
 	return slices.DeleteFunc(ids, func(id string) bool { return stored[id] }), err
 }

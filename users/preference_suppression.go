@@ -23,6 +23,7 @@ type contactSuppressions struct {
 	address   string
 	device    bool
 	past      bool
+	shared    bool // another user has or had it
 	entries   []store.Suppression
 	others    []store.Suppression // the opt-outs of the address's other users
 	keepAfter time.Time           // if set, an opt-in keeps the entries that were made or repeated later
@@ -30,15 +31,16 @@ type contactSuppressions struct {
 
 // Past contacts are listed only if they are addresses that no other user has or had. An entry may be that user's opt-out.
 const suppressibleSQL = `
-select k.channel, k.canonical, k.address, k.device, k.removed_at is not null from @user_contacts k
- where k.tenant = $1 and k.ref = $2::uuid
-   and (k.removed_at is null or not k.device and not exists (
-           select from @user_contacts o
-            where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.ref <> k.ref offset 0))`
+select k.channel, k.canonical, k.address, k.device, k.removed_at is not null, o.shared from @user_contacts k,
+       lateral (select not k.device and exists (
+                    select from @user_contacts o
+                     where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.ref <> k.ref offset 0)
+                offset 0) o (shared)
+ where k.tenant = $1 and k.ref = $2::uuid and (k.removed_at is null or not k.device and not o.shared)`
 
 func (c *Client) suppressibleStmt(into *[]contactSuppressions, ref uuid.UUID) store.Stmt {
 	var contact contactSuppressions
-	targets := []any{(*string)(&contact.channel), &contact.canonical, &contact.address, &contact.device, &contact.past}
+	targets := []any{(*string)(&contact.channel), &contact.canonical, &contact.address, &contact.device, &contact.past, &contact.shared}
 	return c.stmt(suppressibleSQL, []any{c.tenant, ref}, targets, func() error {
 		*into = append(*into, contact)
 		return nil
@@ -66,20 +68,28 @@ func addEntries(contacts []contactSuppressions, ref uuid.UUID, entries map[strin
 	}
 }
 
-// removedByOptIn reports whether opting in to a category on a channel removes entry. The name is empty for a whole channel. An entry
-// of a parent channel stays. So does one for more categories, unless it was a user's own choice, which becomes a preference again.
-func (c *Client) removedByOptIn(entry *store.Suppression, name string, channel notifyq.Channel) bool {
+// removedByOptIn reports whether opting in to pref removes an entry of contact. An entry of a parent channel stays. So does one for
+// more categories, unless it was a user's own choice, which becomes a preference again.
+func (c *Client) removedByOptIn(pref *Preference, contact *contactSuppressions, entry *store.Suppression) bool {
 	if entry.Reason != notifyqtype.SuppressionUnsubscribe || entry.AllTenants || entry.Tenant != c.tenant {
 		return false
 	}
+	if contact.shared && !entry.ExpiresAt.IsZero() { // the other users could not keep it, because a preference cannot expire
+		return false
+	}
 
-	sameCategory := strings.EqualFold(entry.Category, name)
-	if channel == AllChannels {
+	sameCategory := strings.EqualFold(entry.Category, pref.Category)
+	switch {
+	case pref.Channel == AllChannels:
+		return sameCategory
+	case !covers(pref.Channel, notifyq.Channel(entry.Channel)):
+		return false
+	case entry.Category != "":
 		return sameCategory
 	}
 
-	wasChoice := entry.Category == "" && entry.Source == store.FromPreference
-	return covers(channel, notifyq.Channel(entry.Channel)) && (sameCategory || wasChoice)
+	// A past address may have been a mistake, so its owner may have asked for no mail at all.
+	return entry.Source == store.FromPreference || (sameCategory && !contact.past)
 }
 
 // applySuppressions changes pref if every current contact on its channel is suppressed.
@@ -107,7 +117,7 @@ func (c *Client) applySuppressions(pref *Preference, contacts []contactSuppressi
 				result.Enabled = false
 				result.ChannelOff = result.ChannelOff || entry.Category == ""
 			}
-			if !c.removedByOptIn(&entry, pref.Category, pref.Channel) {
+			if !c.removedByOptIn(pref, &contact, &entry) {
 				result.Blocked = entry.Reason
 			}
 		}
@@ -127,7 +137,7 @@ func (c *Client) liftsSuppression(pref *Preference, contact *contactSuppressions
 	}
 
 	concernsContact := consent.Narrower(entry.Channel, string(contact.channel)) != ""
-	return pref.Enabled && concernsContact && c.removedByOptIn(entry, pref.Category, pref.Channel)
+	return pref.Enabled && concernsContact && c.removedByOptIn(pref, contact, entry)
 }
 
 // isLifted reports whether one of wanted removes an entry of contact.

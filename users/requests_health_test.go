@@ -43,7 +43,7 @@ func TestHealthReportsRequests(t *testing.T) {
 	a.awaitProblems(a.queue, "")
 
 	a.sql(`update @@notice_requests set created_at = created_at - interval '2 minutes'`)
-	a.awaitProblems(a.queue, `notices_waiting .* 1 notice .* of tenant acme\. No running worker applies such notices\. Jobs that .* wait too\.`)
+	a.awaitProblems(a.queue, `notices_waiting .* 1 notice .* of tenant acme\. No running worker applies such notices\. Jobs to .* wait too\.`)
 	a.awaitProblems(a.queue.ForTenant("acme"), `notices_waiting No worker has applied 1 notice from SQL in the category news\.`)
 	a.awaitProblems(a.queue.ForTenant("bolt"), "")
 

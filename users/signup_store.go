@@ -284,7 +284,7 @@ func (a *application) storeNewUsers(ctx context.Context, tx *store.Unit) error {
 
 	// A repeat would bring back the entries that an operator has removed.
 	if len(added.unstored) > 0 && !a.request.OptOutsKept {
-		selected := erase.SignUps{Tenant: &a.request.Tenant, Users: added.unstored}
+		selected := erase.SignUps{Tenant: &a.request.Tenant, Users: added.unstored, Waiting: true}
 		if err := erase.KeepOptOuts(ctx, a.client.base, tx, selected); err != nil {
 			return err
 		}

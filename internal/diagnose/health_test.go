@@ -215,7 +215,8 @@ var problemCases = map[notifyqtype.ProblemCode]struct {
 		func(s *snapshot) {
 			s.notices = []store.NoticeGroup{{Category: "news", Count: 2, Age: time.Hour, Overdue: time.Hour}}
 		},
-		notifyqtype.HealthCritical, withoutAdvice, "No worker has applied 2 notices from SQL in the category news. No running worker applies such notices.", "",
+		notifyqtype.HealthCritical, withoutAdvice, "No worker has applied 2 notices from SQL in the category news. No running worker applies such notices. " +
+			"Jobs to the addresses of their sign-ups may wait too.", "",
 	},
 	notifyqtype.ProblemNoticesRefused: {
 		func(s *snapshot) {

@@ -91,7 +91,7 @@ func (s *snapshot) describeWaitingNotices(group store.NoticeGroup, subject strin
 
 	switch {
 	case s.lacksNoticeWorker():
-		text += " No running worker applies such notices. Jobs that their new users may have opted out of wait too."
+		text += " No running worker applies such notices. Jobs to the addresses of their sign-ups may wait too."
 		return text, "Start a worker of this release that has users and a provider. Set USERS=true, or call Attach of package users."
 	case group.Failures > 0:
 		text += fmt.Sprintf(" One has failed %s.", countNoun(group.Failures, "time")) + lastError

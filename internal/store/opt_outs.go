@@ -325,6 +325,7 @@ func (s *Store) HashOptOuts(ctx context.Context, q Querier, derived []Suppressio
 				Category: e.Category,
 				Reason:   e.Reason,
 				Provider: e.Provider,
+				Code:     e.Code,
 				Erased:   true,
 			})
 		}

@@ -38,11 +38,10 @@ type ownedContact struct {
 func (k *ownedContact) isCovered() bool { return k.until.IsZero() }
 
 const (
-	hasOwnerSQL = `exists (select from @user_contacts o where o.canonical = k.canonical and o.tenant || '' = k.tenant
-                                  and o.channel || '' = k.channel and o.removed_at is null offset 0)`
-
 	// isCoveredContactSQL mirrors ownedContact.isCovered.
-	isCoveredContactSQL = `(k.removed_at is null or not k.device and not ` + hasOwnerSQL + `)`
+	isCoveredContactSQL = `(k.removed_at is null or not k.device and not exists (
+               select from @user_contacts o
+                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))`
 
 	peopleTemplate = `
 select u.tenant, u.ref, ` + ChoicesSQL + `,

@@ -25,7 +25,7 @@ func TestSystemPlansOfCopies(t *testing.T) {
 	p.check(t, "analyzed", map[string]planned{
 		"jobs":              {sql: sql(copiedJobsSQL), args: []any{pgUUID(uuid.Nil), pgUUID(uuid.Max), planBatch}, reads: []string{queue}},
 		"wake jobs":         {sql: sql(wakeCopiedJobsSQL), args: []any{ids}, reads: []string{queue}},
-		"hold notice":       {sql: sql(holdNoticeSQL), args: []any{id, true}, reads: []string{requests, origins}},
+		"hold notice":       {sql: sql(holdNoticeSQL), args: []any{id, true, true}, reads: []string{requests, origins}},
 		"wake notices":      {sql: sql(wakeCopiedNoticesSQL), args: []any{planBatch}, reads: []string{"notice_requests_postponed", requests}},
 		"hold deliveries":   {sql: sql(holdDeliveriesSQL), args: []any{ids, id}, reads: []string{deliveries, origins}},
 		"cancel deliveries": {sql: sql(cancelDeliveriesSQL), args: []any{ids, id}, reads: []string{deliveries}},

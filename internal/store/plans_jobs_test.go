@@ -18,7 +18,7 @@ func (p *planTables) claimPlans() map[string]planned {
 			args: claimArgs(Claimant{"w", uuid.New(), time.Minute}, []Lane{p.lane()}),
 			reads: []string{
 				"channel_states_pkey", "claim_marks_last", "notification_queue_due", ctidScan, "notifications_pkey",
-				"suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_listed",
+				"suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_off",
 				"user_preferences_category_off", "notice_requests_any_opt_out", "notice_requests_any_unread", "user_contacts_past",
 				"notification_attempts_pkey", // of jobs that were tried before
 			},
@@ -31,7 +31,7 @@ func (p *planTables) claimPlans() map[string]planned {
 			args: claimArgs(Claimant{"w", uuid.New(), time.Minute}, []Lane{p.lane()}),
 			reads: []string{
 				"channel_states_pkey", "claim_marks_last", "notification_queue_due", "notification_queue_pkey", "notifications_pkey",
-				"suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_listed",
+				"suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_off",
 				"user_preferences_category_off", "notice_requests_any_opt_out", "notice_requests_any_unread", "user_contacts_past",
 				"notification_attempts_pkey",
 			},
@@ -92,7 +92,7 @@ func (p *planTables) schedulePlans() map[string]planned {
 	owned[0].Tenant = "a"
 	// channel_states has one row per channel.
 	rules := []string{
-		"Seq Scan on channel_states", "suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_listed",
+		"Seq Scan on channel_states", "suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_off",
 		"user_preferences_category_off", "notice_requests_any_opt_out", "notice_requests_any_unread", "user_contacts_past",
 	}
 	return map[string]planned{
@@ -276,7 +276,7 @@ func (p *planTables) partitionPlans() map[string]planned {
 			sql: p.store.sql(claimPartitionsSQL), args: claimArgs(Claimant{"w", uuid.New(), time.Minute}, []Lane{lane}),
 			reads: []string{
 				"channel_states_pkey", "claim_marks_last", due, partition, ctidScan, "notifications_pkey", "notification_attempts_pkey",
-				"suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_listed",
+				"suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_off",
 				"user_preferences_category_off", "notice_requests_any_opt_out", "notice_requests_any_unread", "user_contacts_past",
 			},
 			bounds: map[string]string{partition: "ROW(next_attempt_at, id) > ROW("},

@@ -25,7 +25,7 @@ const hasOptOutSQL = `jsonb_build_object('preferences', jsonb_build_array(jsonb_
 // These are the predicates of two indexes. They are separate, because one request may have a user's opt-out, and another her address.
 const (
 	isOptingOutSQL    = `jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false')`
-	isUnreadSignUpSQL = `r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null`
+	isUnreadSignUpSQL = `num_nonnulls(r.ended_at, r.opt_outs_kept) = 0 and jsonb_typeof(r.new_users) = 'array'`
 )
 
 // SignUpOptOut is an opt-out as a request has spelled it. It has not been validated.
@@ -161,6 +161,48 @@ func scanOptingOutUser(row pgx.CollectableRow) (OptingOutUser, error) {
 		json.Unmarshal([]byte(cmp.Or(addresses.String, "[]")), &u.Addresses),
 	)
 	return u, err
+}
+
+// CodeSignUp is the Code of a hash that only stands for the opt-outs of sign-ups whose users could not be stored.
+const CodeSignUp = "sign_up"
+
+func (e *Suppression) isOfSignUp() bool { return e.Code == CodeSignUp && e.isPreference() }
+
+// RemoveHashedSignUps removes those hashes that the users' stored choices now stand for. They would apply to the addresses' other
+// users too. It writes no event, because a restore may bring the sign-ups back.
+func (s *Store) RemoveHashedSignUps(ctx context.Context, q Querier, tenant string, refs []string) error {
+	var people People
+	var secret Secret
+	read := s.peopleStmt(&people, peopleByKeySQL, slices.Repeat([]string{tenant}, len(refs)), refs)
+	if err := s.QueryAll(ctx, q, read, s.SecretStmt(&secret)); err != nil {
+		return err
+	}
+
+	optOuts := people.OptOuts()
+	addresses := make([]string, len(optOuts))
+	for i := range optOuts {
+		addresses[i] = optOuts[i].Address
+	}
+
+	entries, err := s.ReadSuppressionsWith(ctx, q, secret, addresses)
+	if err != nil {
+		return err
+	}
+
+	for _, optOut := range optOuts {
+		optOut.setHashAndID(&secret)
+		for _, e := range entries[optOut.Address] {
+			if e.ID != optOut.ID || !e.isOfSignUp() {
+				continue
+			}
+
+			removal := Removal{SuppressionFilter: SuppressionFilter{ID: e.ID}, Seen: e.ChosenAt(), Silent: true}
+			if _, err := s.RemoveSuppressions(ctx, q, removal); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 var findUnreadOptOutsSQL = register(`select f.n - 1 from @find_unread_opt_outs($1::text[], $2::text[]) f (n)`)

@@ -20,18 +20,21 @@ const (
 	RuleTenantLimits     Rules = 2
 	RuleWebhookEndpoints Rules = 4
 	RuleSenders          Rules = 16
-	RuleOptOuts          Rules = 32 // of users, including the entries of their past addresses
+	RuleOptOuts          Rules = 32 // of users
 	RuleBudgets          Rules = 64
 	RuleSignUpOptOuts    Rules = 128 // implies RuleOptOuts, because a worker may store them at any time
+	RulePastAddresses    Rules = 256 // of users; implies RuleSuppressions
 )
 
 // rulesSQL is evaluated once per statement, and is NULL if no rule is in use. ORDER BY selects an index in plans that are
 // not forced, where a sequential scan could read a large table that was emptied.
 //
-// That is not enough for the requests, which are usually empty when a plan is made, and then arrive in bursts. The planner
-// expects 1,000 rows from the series, so a sort always looks dearer than the index.
+// That is not enough for the requests and the contacts, which may be empty when a plan is made, and then arrive in bursts.
+// The planner expects 1,000 rows from the series, so a sort always looks dearer than the index.
 const rulesSQL = `(select nullif(0
-    + coalesce((select 1 from @suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select coalesce((select 1 + 256 from @user_contacts r, generate_series(1, (select 1))
+                                  where r.removed_at is not null and not r.device order by r.ref limit 1), 1)
+                  from @suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * (` + budgetsSQL + ` is not null)::int from @tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from @tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from @tenant_senders r order by r.tenant limit 1), 0)
@@ -39,11 +42,8 @@ const rulesSQL = `(select nullif(0
                          where ` + isUnreadSignUpSQL + ` order by array[r.tenant] limit 1)
                   from @notice_requests r, generate_series(1, (select 1))
                  where ` + isOptingOutSQL + ` order by array[r.tenant] limit 1),
-               (select 32 from @user_preferences r where not r.enabled and r.channel <> ''
-                 order by greatest(r.source_at, r.changed_at) limit 1),
-               (select 32 from @user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
-               (select (select 32 from @suppressions r order by r.address_hash limit 1)
-                  from @user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
+               (select 32 from @user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from @user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0))`
 
 var readRulesSQL = register(`select coalesce(` + rulesSQL + `, 0)`)

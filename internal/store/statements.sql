@@ -834,20 +834,19 @@ begin isolation level read committed, read only;
 
 -- name: store.beginReportsSQL
 select statement_timestamp(), (select nullif(0
-    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select coalesce((select 1 + 256 from "notifyq".user_contacts r, generate_series(1, (select 1))
+                                  where r.removed_at is not null and not r.device order by r.ref limit 1), 1)
+                  from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
+                         where num_nonnulls(r.ended_at, r.opt_outs_kept) = 0 and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
-                 order by greatest(r.source_at, r.changed_at) limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
-               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
-                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)), (select true from pg_advisory_xact_lock(hashtextextended('"notifyq". reports', 0)) where $1);
 
 -- name: store.beginSQL
@@ -1326,8 +1325,9 @@ select u.tenant, u.ref, array(select concat_ws(chr(9), p.category, p.channel, ca
             round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
             coalesce(p.category_off_source, ''), round(extract(epoch from p.category_off_at) * 1000000)) from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref),
        array(select concat_ws(chr(9), k.channel, k.device::text, (k.removed_at is not null)::text,
-                              case when (k.removed_at is null or not k.device and not exists (select from "notifyq".user_contacts o where o.canonical = k.canonical and o.tenant || '' = k.tenant
-                                  and o.channel || '' = k.channel and o.removed_at is null offset 0)) then '' else round(extract(epoch from k.removed_at) * 1000000)::text end,
+                              case when (k.removed_at is null or not k.device and not exists (
+               select from "notifyq".user_contacts o
+                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)) then '' else round(extract(epoch from k.removed_at) * 1000000)::text end,
                               k.canonical)
                from "notifyq".user_contacts k
               where k.tenant = u.tenant and k.ref = u.ref and case when k.removed_at is null then false else not k.device end)
@@ -1382,20 +1382,19 @@ with due as materialized (
               q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
               case when n.user_id is not null then n.idempotency_key end,
               case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
-    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select coalesce((select 1 + 256 from "notifyq".user_contacts r, generate_series(1, (select 1))
+                                  where r.removed_at is not null and not r.device order by r.ref limit 1), 1)
+                  from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
+                         where num_nonnulls(r.ended_at, r.opt_outs_kept) = 0 and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
-                 order by greatest(r.source_at, r.changed_at) limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
-               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
-                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
@@ -1463,20 +1462,19 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
               q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
               case when n.user_id is not null then n.idempotency_key end,
               case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
-    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select coalesce((select 1 + 256 from "notifyq".user_contacts r, generate_series(1, (select 1))
+                                  where r.removed_at is not null and not r.device order by r.ref limit 1), 1)
+                  from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
+                         where num_nonnulls(r.ended_at, r.opt_outs_kept) = 0 and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
-                 order by greatest(r.source_at, r.changed_at) limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
-               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
-                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
@@ -1861,20 +1859,19 @@ with due as materialized (
               q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
               case when n.user_id is not null then n.idempotency_key end,
               case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
-    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select coalesce((select 1 + 256 from "notifyq".user_contacts r, generate_series(1, (select 1))
+                                  where r.removed_at is not null and not r.device order by r.ref limit 1), 1)
+                  from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
+                         where num_nonnulls(r.ended_at, r.opt_outs_kept) = 0 and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
-                 order by greatest(r.source_at, r.changed_at) limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
-               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
-                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
@@ -1949,20 +1946,19 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
               q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
               case when n.user_id is not null then n.idempotency_key end,
               case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
-    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select coalesce((select 1 + 256 from "notifyq".user_contacts r, generate_series(1, (select 1))
+                                  where r.removed_at is not null and not r.device order by r.ref limit 1), 1)
+                  from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
+                         where num_nonnulls(r.ended_at, r.opt_outs_kept) = 0 and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
-                 order by greatest(r.source_at, r.changed_at) limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
-               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
-                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
@@ -2034,20 +2030,19 @@ with due as materialized (
               q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
               case when n.user_id is not null then n.idempotency_key end,
               case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
-    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select coalesce((select 1 + 256 from "notifyq".user_contacts r, generate_series(1, (select 1))
+                                  where r.removed_at is not null and not r.device order by r.ref limit 1), 1)
+                  from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
+                         where num_nonnulls(r.ended_at, r.opt_outs_kept) = 0 and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
-                 order by greatest(r.source_at, r.changed_at) limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
-               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
-                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
@@ -2122,20 +2117,19 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
               q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
               case when n.user_id is not null then n.idempotency_key end,
               case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
-    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select coalesce((select 1 + 256 from "notifyq".user_contacts r, generate_series(1, (select 1))
+                                  where r.removed_at is not null and not r.device order by r.ref limit 1), 1)
+                  from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
+                         where num_nonnulls(r.ended_at, r.opt_outs_kept) = 0 and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
-                 order by greatest(r.source_at, r.changed_at) limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
-               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
-                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
@@ -2215,20 +2209,19 @@ with due as materialized (
               q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
               case when n.user_id is not null then n.idempotency_key end,
               case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
-    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select coalesce((select 1 + 256 from "notifyq".user_contacts r, generate_series(1, (select 1))
+                                  where r.removed_at is not null and not r.device order by r.ref limit 1), 1)
+                  from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
+                         where num_nonnulls(r.ended_at, r.opt_outs_kept) = 0 and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
-                 order by greatest(r.source_at, r.changed_at) limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
-               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
-                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
@@ -2296,20 +2289,19 @@ with shared_clock as materialized (select statement_timestamp() as now), due as 
               q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
               case when n.user_id is not null then n.idempotency_key end,
               case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1], n.transit_us) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') || chr(10) || coalesce(n.transit_us::text, '') end end, (select nullif(0
-    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select coalesce((select 1 + 256 from "notifyq".user_contacts r, generate_series(1, (select 1))
+                                  where r.removed_at is not null and not r.device order by r.ref limit 1), 1)
+                  from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
+                         where num_nonnulls(r.ended_at, r.opt_outs_kept) = 0 and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
-                 order by greatest(r.source_at, r.changed_at) limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
-               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
-                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules,
               case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
                     or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
@@ -3339,7 +3331,7 @@ select count(*)
         or q.waits_for = 'fallback' and q.next_attempt_at <= statement_timestamp() + interval '1 second'
            and not exists (select from "notifyq".notifications n where n.id = q.id
                               and exists (select from "notifyq".notification_queue p where p.id = n.fallback_for offset 0))
-        or q.waits_for = 'opt_out' and not exists (select from "notifyq".notice_requests r where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null))
+        or q.waits_for = 'opt_out' and not exists (select from "notifyq".notice_requests r where num_nonnulls(r.ended_at, r.opt_outs_kept) = 0 and jsonb_typeof(r.new_users) = 'array'))
    and not exists (select from "notifyq".channel_states c where c.channel between split_part(q.channel, '.', 1) and q.channel and starts_with(q.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
    and (q.status = 1 or q.channel || ' ' || (q.priority = 3)::text || ' ' || q.tenant <> all($3::text[])
         and q.channel || ' ' || (q.priority = 3)::text || ' ' || chr(10) <> all($3::text[])
@@ -5596,20 +5588,19 @@ with clock as materialized (
      where not exists (select from "notifyq".channel_states c where c.channel between split_part(t.channel, '.', 1) and t.channel and starts_with(t.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
 ), in_use as materialized (
     select (select nullif(0
-    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select coalesce((select 1 + 256 from "notifyq".user_contacts r, generate_series(1, (select 1))
+                                  where r.removed_at is not null and not r.device order by r.ref limit 1), 1)
+                  from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
+                         where num_nonnulls(r.ended_at, r.opt_outs_kept) = 0 and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
-                 order by greatest(r.source_at, r.changed_at) limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
-               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
-                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules
 ), queued as (
     insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
@@ -5656,20 +5647,19 @@ with shared_clock as materialized (select statement_timestamp() as now), clock a
      where not exists (select from "notifyq".channel_states c where c.channel between split_part(t.channel, '.', 1) and t.channel and starts_with(t.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
 ), in_use as materialized (
     select (select nullif(0
-    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select coalesce((select 1 + 256 from "notifyq".user_contacts r, generate_series(1, (select 1))
+                                  where r.removed_at is not null and not r.device order by r.ref limit 1), 1)
+                  from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
+                         where num_nonnulls(r.ended_at, r.opt_outs_kept) = 0 and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
-                 order by greatest(r.source_at, r.changed_at) limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
-               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
-                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)) as rules
 ), queued_rows (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until, first_attempt_at, subqueue) as materialized (
     select * from (select id, tenant, channel, priority, greatest(scheduled_at, created_at), expires_at, max_attempts, on_ambiguous,
@@ -7270,8 +7260,9 @@ select e.tenant,
                     from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value -> 'addresses', 'null')) a
                    where a.value <> '')
             else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address))
-                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (select from "notifyq".user_contacts o where o.canonical = k.canonical and o.tenant || '' = k.tenant
-                                  and o.channel || '' = k.channel and o.removed_at is null offset 0)))
+                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (
+               select from "notifyq".user_contacts o
+                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)))
        end::text,
        array(select concat_ws(chr(9), p.category, p.channel, case when (p.reset_at >= p.changed_at) is true then 'cleared' when p.enabled then 'on' else 'off' end,
             round(extract(epoch from case when not (p.reset_at >= p.changed_at) is true then p.changed_at
@@ -7304,8 +7295,9 @@ select e.tenant,
                     from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value -> 'addresses', 'null')) a
                    where a.value <> '')
             else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address))
-                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (select from "notifyq".user_contacts o where o.canonical = k.canonical and o.tenant || '' = k.tenant
-                                  and o.channel || '' = k.channel and o.removed_at is null offset 0)))
+                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (
+               select from "notifyq".user_contacts o
+                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)))
        end::text,
        array(select concat_ws(chr(9), p.category, p.channel, case when (p.reset_at >= p.changed_at) is true then 'cleared' when p.enabled then 'on' else 'off' end,
             round(extract(epoch from case when not (p.reset_at >= p.changed_at) is true then p.changed_at
@@ -7488,8 +7480,9 @@ select u.tenant, u.ref, array(select concat_ws(chr(9), p.category, p.channel, ca
             round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
             coalesce(p.category_off_source, ''), round(extract(epoch from p.category_off_at) * 1000000)) from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref),
        array(select concat_ws(chr(9), k.channel, k.device::text, (k.removed_at is not null)::text,
-                              case when (k.removed_at is null or not k.device and not exists (select from "notifyq".user_contacts o where o.canonical = k.canonical and o.tenant || '' = k.tenant
-                                  and o.channel || '' = k.channel and o.removed_at is null offset 0)) then '' else round(extract(epoch from k.removed_at) * 1000000)::text end,
+                              case when (k.removed_at is null or not k.device and not exists (
+               select from "notifyq".user_contacts o
+                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)) then '' else round(extract(epoch from k.removed_at) * 1000000)::text end,
                               k.canonical)
                from "notifyq".user_contacts k
               where k.tenant = u.tenant and k.ref = u.ref and case when k.removed_at is null then true else not k.device end)
@@ -7508,8 +7501,9 @@ select u.tenant, u.ref, array(select concat_ws(chr(9), p.category, p.channel, ca
             round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
             coalesce(p.category_off_source, ''), round(extract(epoch from p.category_off_at) * 1000000)) from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref),
        array(select concat_ws(chr(9), k.channel, k.device::text, (k.removed_at is not null)::text,
-                              case when (k.removed_at is null or not k.device and not exists (select from "notifyq".user_contacts o where o.canonical = k.canonical and o.tenant || '' = k.tenant
-                                  and o.channel || '' = k.channel and o.removed_at is null offset 0)) then '' else round(extract(epoch from k.removed_at) * 1000000)::text end,
+                              case when (k.removed_at is null or not k.device and not exists (
+               select from "notifyq".user_contacts o
+                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)) then '' else round(extract(epoch from k.removed_at) * 1000000)::text end,
                               k.canonical)
                from "notifyq".user_contacts k
               where k.tenant = u.tenant and k.ref = u.ref and case when k.removed_at is null then true else not k.device end)
@@ -7523,8 +7517,9 @@ select u.tenant, u.ref, array(select concat_ws(chr(9), p.category, p.channel, ca
             round(extract(epoch from greatest(p.source_at, p.changed_at)) * 1000000),
             coalesce(p.category_off_source, ''), round(extract(epoch from p.category_off_at) * 1000000)) from "notifyq".user_preferences p where p.tenant = u.tenant and p.ref = u.ref),
        array(select concat_ws(chr(9), k.channel, k.device::text, (k.removed_at is not null)::text,
-                              case when (k.removed_at is null or not k.device and not exists (select from "notifyq".user_contacts o where o.canonical = k.canonical and o.tenant || '' = k.tenant
-                                  and o.channel || '' = k.channel and o.removed_at is null offset 0)) then '' else round(extract(epoch from k.removed_at) * 1000000)::text end,
+                              case when (k.removed_at is null or not k.device and not exists (
+               select from "notifyq".user_contacts o
+                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)) then '' else round(extract(epoch from k.removed_at) * 1000000)::text end,
                               k.canonical)
                from "notifyq".user_contacts k
               where k.tenant = u.tenant and k.ref = u.ref and case when k.removed_at is null then true else not k.device end)
@@ -8438,20 +8433,19 @@ select n.id, n.tenant, n.idempotency_key, n.category, n.template, coalesce(n.gro
 
 -- name: store.readRulesSQL
 select coalesce((select nullif(0
-    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select coalesce((select 1 + 256 from "notifyq".user_contacts r, generate_series(1, (select 1))
+                                  where r.removed_at is not null and not r.device order by r.ref limit 1), 1)
+                  from "notifyq".suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
                  where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select (select 32 + 128 from "notifyq".notice_requests r, generate_series(1, (select 1))
-                         where r.ended_at is null and jsonb_typeof(r.new_users) = 'array' and r.opt_outs_kept is null order by array[r.tenant] limit 1)
+                         where num_nonnulls(r.ended_at, r.opt_outs_kept) = 0 and jsonb_typeof(r.new_users) = 'array' order by array[r.tenant] limit 1)
                   from "notifyq".notice_requests r, generate_series(1, (select 1))
                  where jsonb_path_match(r.new_users, '$[*].preferences[*].enabled == false') order by array[r.tenant] limit 1),
-               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> ''
-                 order by greatest(r.source_at, r.changed_at) limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1),
-               (select (select 32 from "notifyq".suppressions r order by r.address_hash limit 1)
-                  from "notifyq".user_contacts r where r.removed_at is not null and not r.device order by r.ref limit 1), 0)
+               (select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)), 0);
 
 -- name: store.readsOriginSQL
@@ -9568,8 +9562,9 @@ returning q.id, q.claim_token, case when q.expires_at <= mine.now then -1
 -- name: store.repeatOptOutsSQL
 update "notifyq".suppressions s
    set source = case when s.source = x.source then s.source end, refused = case when x.refused then s.refused end,
+       code = case when x.of_sign_up then s.code else nullif(s.code, 'sign_up') end,
        repeated_at = greatest(s.repeated_at, least(x.created_at, statement_timestamp()))
-  from unnest($1::uuid[], $2::text[], $3::boolean[], $4::timestamptz[]) x (id, source, refused, created_at) where s.id = any(array[x.id]);
+  from unnest($1::uuid[], $2::text[], $3::boolean[], $4::boolean[], $5::timestamptz[]) x (id, source, refused, of_sign_up, created_at) where s.id = any(array[x.id]);
 
 -- name: store.repeatRefusalsSQL
 update "notifyq".suppressions s set repeated_at = statement_timestamp() where s.id = any($1::uuid[]) and s.refused;
@@ -11659,8 +11654,9 @@ select e.tenant,
                     from jsonb_array_elements(e.entries) x, jsonb_each_text(nullif(x.value -> 'addresses', 'null')) a
                    where a.value <> '')
             else (select jsonb_agg(jsonb_build_object('channel', k.channel, 'address', k.address))
-                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (select from "notifyq".user_contacts o where o.canonical = k.canonical and o.tenant || '' = k.tenant
-                                  and o.channel || '' = k.channel and o.removed_at is null offset 0)))
+                    from "notifyq".user_contacts k where k.tenant = e.tenant and k.ref = u.ref and not k.device and (k.removed_at is null or not k.device and not exists (
+               select from "notifyq".user_contacts o
+                where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)))
        end::text,
        array(select concat_ws(chr(9), p.category, p.channel, case when (p.reset_at >= p.changed_at) is true then 'cleared' when p.enabled then 'on' else 'off' end,
             round(extract(epoch from case when not (p.reset_at >= p.changed_at) is true then p.changed_at
@@ -13115,11 +13111,12 @@ select u.ref, unseen.count + seen.count, unseen.count,
  where u.ref = any($1::text[]::uuid[]) and not u.erasing;
 
 -- name: users.suppressibleSQL
-select k.channel, k.canonical, k.address, k.device, k.removed_at is not null from "notifyq".user_contacts k
- where k.tenant = $1 and k.ref = $2::uuid
-   and (k.removed_at is null or not k.device and not exists (
-           select from "notifyq".user_contacts o
-            where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.ref <> k.ref offset 0));
+select k.channel, k.canonical, k.address, k.device, k.removed_at is not null, o.shared from "notifyq".user_contacts k,
+       lateral (select not k.device and exists (
+                    select from "notifyq".user_contacts o
+                     where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.ref <> k.ref offset 0)
+                offset 0) o (shared)
+ where k.tenant = $1 and k.ref = $2::uuid and (k.removed_at is null or not k.device and not o.shared);
 
 -- name: users.tenantUsersSQL
 select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing from "notifyq".users u where u.tenant = $1 and u.id > $2 order by u.id limit $3;

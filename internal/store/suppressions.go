@@ -220,6 +220,7 @@ var repeatedOptOutColumns = columns[Suppression]{
 	{"id", "uuid", perItem(func(e *Suppression) pgtype.UUID { return pgUUID(e.ID) })},
 	{"source", "text", perItem(func(e *Suppression) pgtype.Text { return optionalText(e.Source) })},
 	{"refused", "boolean", perItem(func(e *Suppression) pgtype.Bool { return boolean(e.Refused) })},
+	{"of_sign_up", "boolean", perItem(func(e *Suppression) pgtype.Bool { return boolean(e.isOfSignUp()) })},
 	{"created_at", "timestamptz", perItem(func(e *Suppression) pgtype.Timestamptz { return optionalTime(e.CreatedAt) })},
 }
 
@@ -227,6 +228,7 @@ var repeatedOptOutColumns = columns[Suppression]{
 var repeatOptOutsSQL = register(`
 update @suppressions s
    set source = case when s.source = x.source then s.source end, refused = case when x.refused then s.refused end,
+       code = case when x.of_sign_up then s.code else nullif(s.code, '`+CodeSignUp+`') end,
        repeated_at = greatest(s.repeated_at, least(x.created_at, statement_timestamp()))
   from unnest({arrays}) x ({columns}) where s.id = any(array[x.id])`, repeatedOptOutColumns.placeholders(1)...)
 
@@ -266,8 +268,10 @@ func prepareSuppressions(secret *Secret, entries []Suppression) []Suppression {
 
 		if entry.Erased || entry.HashOnly {
 			entry.Address = ""
-			entry.Code = ""
 			entry.JobID = uuid.Nil
+			if !entry.isOfSignUp() {
+				entry.Code = ""
+			}
 		}
 
 		kept = append(kept, entry)

@@ -6,18 +6,18 @@
 alter table {{.Schema}}.notice_requests add column if not exists opt_outs_kept boolean;
 
 ---- step: index whether any sign-up is unread ----
--- Every claim asks that while a sign-up has an opt-out.
+-- Every claim asks that while a sign-up has an opt-out. num_nonnulls() keeps its plan off notice_requests_any_sign_up.
 create index concurrently if not exists notice_requests_any_unread on {{.Schema}}.notice_requests ((array[tenant]))
-    where ended_at is null and jsonb_typeof(new_users) = 'array' and opt_outs_kept is null;
+    where num_nonnulls(ended_at, opt_outs_kept) = 0 and jsonb_typeof(new_users) = 'array';
 
 ---- step: build user_preferences_listed ----
--- The condition on channel is always true. It keeps a tenant's list from reading the index of all tenants.
+-- The last conditions are always true. They keep a tenant's list from reading the index of all tenants, and claims from sorting either.
 create index concurrently if not exists user_preferences_listed on {{.Schema}}.user_preferences ((greatest(source_at, changed_at)))
-    where not enabled and channel <> '';
+    where not enabled and channel <> '' and greatest(source_at, changed_at) is not null;
 
 ---- step: build user_preferences_tenant_listed ----
 create index concurrently if not exists user_preferences_tenant_listed on {{.Schema}}.user_preferences (tenant, (greatest(source_at, changed_at)))
-    where not enabled;
+    where not enabled and greatest(source_at, changed_at) is not null;
 
 ---- step: create find_unread_opt_outs() ----
 -- Returns the positions of the canonical addresses that may have an opt-out in a sign-up that no worker has read. tenants has each

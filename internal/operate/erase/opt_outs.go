@@ -19,6 +19,9 @@ type SignUps struct {
 	Tenant *string  // nil for all
 	Users  []string // nil for all
 
+	// Waiting means that the sign-ups stay. The hashes then go when their users are stored.
+	Waiting bool
+
 	matches func(address string) bool // nil for all
 }
 
@@ -50,6 +53,12 @@ func KeepOptOuts(ctx context.Context, c *action.Client, tx store.Querier, select
 			if selected.matches == nil || selected.matches(a.Address) {
 				entries = append(entries, optOutsOf(c, &owner, spelling.Word(a.Channel, known), a.Address, known)...)
 			}
+		}
+	}
+
+	if selected.Waiting {
+		for i := range entries {
+			entries[i].Code = store.CodeSignUp
 		}
 	}
 

@@ -13,7 +13,7 @@ import (
 func (c Check) usersOf(ctx context.Context, found *batchLookup, jobs []*presend.Job) (map[string][]store.AddressUser, error) {
 	var addresses []string
 	for i, j := range jobs {
-		if j.Rules.Has(store.RuleOptOuts) {
+		if j.Rules.Has(store.RuleOptOuts | store.RulePastAddresses) {
 			addresses = append(addresses, found.withoutUser(i, j)...)
 		}
 	}
