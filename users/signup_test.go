@@ -542,19 +542,20 @@ func TestSignUpTurnsOffACategoryWhoseChannelIsOff(t *testing.T) {
 func TestPollingTheSuppressionListFindsTheOptOutOfASignUp(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: sms})
-	a.put(person("ann", home))
+	a.put(person("ann", home), person("bob", "bob@example.com"))
 	a.prefer("ann", sms, true)
+	a.prefer("bob", email, true)
 	a.unsubscribe("last@example.com", "news")
 	since := a.listed(notifyq.SuppressionFilter{})[0].CreatedAt
 
-	a.signUp(newUsers(entry("ann", home, noNewsAtAll, noMail)))
+	a.signUp(newUsers(entry("ann", home, noNewsAtAll), entry("bob", "bob@example.com", noMail)))
 	a.run(0)
 
 	var found []string
 	for _, e := range a.listed(notifyq.SuppressionFilter{Since: since}) {
 		found = append(found, e.Address+" "+e.Category)
 	}
-	require.ElementsMatch(t, []string{"last@example.com news", home + " news", home + " "}, found)
+	require.ElementsMatch(t, []string{"last@example.com news", home + " news", "bob@example.com "}, found)
 }
 
 func TestQueuesOperationsKeepTheOptOutOfAWaitingSignUp(t *testing.T) {
