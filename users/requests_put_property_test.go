@@ -391,8 +391,8 @@ func (c *comparison) comparePreferences(id string) {
 	})
 }
 
-// withoutOverruledCategoryOff hides one intended difference. Beside her own opt-in, a sign-up sets CategoryOff only if it turns off
-// a channel. So the flag can differ from Put's once both channels of offers have a choice of their own.
+// withoutOverruledCategoryOff hides one intended difference. Turning on every channel of a category withdraws Put's opt-out
+// of all of it, but not a sign-up's. So the flag can differ once both channels of offers have a choice of their own.
 func (c *comparison) withoutOverruledCategoryOff(id string, list []users.Preference) []users.Preference {
 	hasChoice := func(channel notifyq.Channel) bool {
 		isAbout := func(p users.Preference) bool { return p.Category == "offers" && p.Channel == channel }
