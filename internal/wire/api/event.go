@@ -85,6 +85,8 @@ type RestoreWebhook struct {
 	Channel       string     `json:"channel,omitempty"`
 	Category      string     `json:"category,omitempty" doc:"Absent for all categories"`
 	Enabled       bool       `json:"enabled,omitempty" doc:"The user opted in"`
+	WholeCategory bool       `json:"wholeCategory,omitempty" doc:"The preference is about all channels, so channel has no meaning"`
+	ChosenAt      *time.Time `json:"chosenAt,omitempty" doc:"Orders the user's preferences. A sign-up's opt-out is dated 1970"`
 	Removed       bool       `json:"removed,omitempty" doc:"The suppression, preference or contact was deleted"`
 	Reason        string     `json:"reason,omitempty" doc:"The type of the suppression"`
 	Provider      string     `json:"provider,omitempty"`
