@@ -1024,6 +1024,7 @@ CREATE TABLE user_contacts (
     subscription   text,
     suppression_id uuid,
     dead_at        timestamptz,
+    vacated_at     timestamptz,
 
     CONSTRAINT user_contacts_pkey PRIMARY KEY (tenant, ref, channel, canonical)
 );

@@ -5,7 +5,7 @@ package users_test
 //  1. Her latest choice that covers a message decides. Without one, the category's default decides.
 //  2. Turning a whole channel or category on only withdraws its opt-outs.
 //  3. A sign-up and an imported opt-in give starting values. They never outrank a choice.
-//  4. An address's unsubscribe is a choice of whoever has the address. It follows her to a new one.
+//  4. An address's unsubscribe is a choice of each user who has the address. It follows her to a new one.
 //  5. A job that names only an address is stopped if one of its users has said no. Erasure keeps her opt-outs at her addresses.
 //
 // The model is a history that it reads backwards. It shares no code with package consent.

@@ -29,12 +29,14 @@ const (
 with removed as (
     update @user_contacts c set removed_at = statement_timestamp(), subscription = null
      where c.tenant = $1 and c.ref = $2::uuid and c.removed_at is null
+    returning c.canonical, c.device
 ), forgotten as (
     delete from @user_preferences p where p.tenant = $1 and p.ref = $2::uuid
 ), untimed as (
     delete from @user_timings t where t.tenant = $1 and t.ref = $2::uuid
 )
-update @users u set erasing = true, name = '', locale = '', time_zone = '', secret = decode($3::text, 'hex') where u.ref = $2::uuid`
+update @users u set erasing = true, name = '', locale = '', time_zone = '', secret = decode($3::text, 'hex') where u.ref = $2::uuid
+returning array(select r.canonical from removed r where not r.device)`
 
 	eraseNoticesSQL = `
 with walk as materialized (
@@ -197,10 +199,11 @@ func (c *Client) startErasure(ctx context.Context, q store.Querier, id string) (
 		return "", err
 	}
 
-	if err := c.exec(ctx, q, startErasureSQL, c.tenant, ref, newSecret()); err != nil {
+	var removed []string
+	if err := c.queryRow(ctx, q, startErasureSQL, c.tenant, ref, newSecret()).Scan(&removed); err != nil {
 		return "", err
 	}
-	return ref, nil
+	return ref, c.store.VacateAddresses(ctx, q, removed, c.tenant)
 }
 
 func (c *Client) eraseNotices(ctx context.Context, ref string) error {

@@ -27,6 +27,53 @@ func TestUnsubscribeFollowsHerForPlainJobs(t *testing.T) {
 	require.Empty(t, a.reached(home), "the old address keeps its entry")
 }
 
+func TestLaterOwnersUnsubscribeIsNotHers(t *testing.T) {
+	t.Parallel()
+	const next = "next@example.com"
+	for name, leave := range map[string]func(a *app){
+		"moves":     func(a *app) { a.put(person("bob", "bob@example.com")) },
+		"is erased": func(a *app) { a.eraseUser("bob") },
+		"has a successor": func(a *app) {
+			a.put(person("bob", "bob@example.com"))
+			a.put(person("cem", home))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newApp(t, users.Via{Channel: email})
+			a.put(person("ann", home))
+			a.put(person("ann", next), person("bob", home))
+			a.unsubscribe(home, "news")
+
+			leave(a)
+			require.Equal(t, []string{"address", "ann"}, a.reached(next, "ann"))
+			require.Empty(t, a.reached(home))
+		})
+	}
+}
+
+func TestHerOldLinkWorksBeforeAndAfterALaterOwner(t *testing.T) {
+	level.Slow(t)
+	t.Parallel()
+	const next = "next@example.com"
+	for _, before := range []bool{true, false} {
+		a := newApp(t, users.Via{Channel: email})
+		a.put(person("ann", home))
+		a.put(person("ann", next))
+		if before {
+			a.unsubscribe(home, "news")
+		}
+
+		a.put(person("bob", home))
+		a.unsubscribe(home, "news")
+		a.put(person("bob", "bob@example.com"))
+		if !before {
+			a.unsubscribe(home, "news")
+		}
+		require.Empty(t, a.reached(next, "ann"), "before: %t", before)
+	}
+}
+
 func TestErasureDoesNotBringBackAnUnsubscribeThatSheOverrode(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()

@@ -575,6 +575,10 @@ func (c *Client) storeAddresses(ctx context.Context, q store.Querier, added, rem
 		}
 	}
 
+	if err := c.store.VacateAddresses(ctx, q, removedCanonicals, c.tenant); err != nil {
+		return err
+	}
+
 	if err := c.writeContactEvents(ctx, q, changes...); err != nil {
 		return err
 	}

@@ -7,6 +7,8 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+
+	"github.com/notifyq/notifyq/notifyqtype"
 )
 
 // This file has the statements on the tables of package users that erasure needs.
@@ -79,7 +81,8 @@ func (s *Store) ShareOptOuts(ctx context.Context, q Querier, addresses []string,
 
 // An entry of a past address is its previous owner's if it was created before another user had the address alone.
 var addressOwnersSQL = register(`
-select k.tenant, k.ref, k.channel, k.canonical, case when o.since is not null then greatest(k.removed_at, o.since) end
+select k.tenant, k.ref, k.channel, k.canonical, case when o.since is not null then greatest(k.removed_at, o.since) end,
+       case when k.vacated_at > k.removed_at then k.removed_at end, case when k.vacated_at > k.removed_at then k.vacated_at end
   from (select * from @user_contacts k where k.canonical = any($1::text[]) offset 0) k
  cross join lateral (select min(o.registered_at) as since from @user_contacts o
                       where k.removed_at is not null and o.canonical = k.canonical and o.tenant || '' = k.tenant
@@ -124,6 +127,48 @@ type addressOwner struct {
 
 func scanAddressOwner(row pgx.CollectableRow) (addressOwner, error) {
 	var o addressOwner
-	err := row.Scan(&o.tenant, (*[16]byte)(&o.ref), &o.channel, &o.canonical, timeScanner{&o.until})
+	err := row.Scan(
+		&o.tenant, (*[16]byte)(&o.ref), &o.channel, &o.canonical, timeScanner{&o.until}, timeScanner{&o.removedAt}, timeScanner{&o.vacatedAt},
+	)
 	return o, err
+}
+
+// A locked contact is being taken back or deleted. Waiting for it could deadlock two users who swap addresses.
+var vacateAddressesSQL = register(`
+with vacant as materialized (
+    select k.canonical, k.channel, max(k.removed_at) as since
+      from (select * from @user_contacts k where k.canonical = any($1::text[]) offset 0) k
+     where k.tenant = $2::text and not k.device
+     group by 1, 2 having count(k.removed_at) = count(*)
+), earlier as materialized (
+    select k.tenant, k.ref, k.channel, k.canonical, v.since from vacant v,
+           lateral (select * from @user_contacts k
+                     where k.canonical = v.canonical and k.tenant || '' = $2::text and k.channel || '' = v.channel and k.removed_at < v.since
+                       for no key update skip locked) k
+)
+update @user_contacts k set vacated_at = e.since from earlier e
+ where k.tenant = any(array[e.tenant]) and k.ref = any(array[e.ref]) and k.channel = any(array[e.channel])
+   and k.canonical || '' = e.canonical`)
+
+// VacateAddresses must follow the removal of canonical addresses from their users. It keeps the unsubscribe entries of those
+// users from passing to the addresses' earlier owners.
+func (s *Store) VacateAddresses(ctx context.Context, q Querier, addresses []string, tenant string) error {
+	entries, err := s.ReadSuppressions(ctx, q, addresses)
+	if err != nil {
+		return err
+	}
+
+	isUnsubscribe := func(e Suppression) bool { return e.Reason == notifyqtype.SuppressionUnsubscribe }
+	var unsubscribed []string
+	for address, found := range entries {
+		if slices.ContainsFunc(found, isUnsubscribe) {
+			unsubscribed = append(unsubscribed, address)
+		}
+	}
+	if unsubscribed == nil {
+		return nil
+	}
+
+	_, err = q.Exec(ctx, s.sql(vacateAddressesSQL), unsubscribed, tenant)
+	return err
 }

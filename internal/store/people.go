@@ -32,6 +32,16 @@ type ownedContact struct {
 	// until is when she gave up an address that another user has now. KeepOptOuts has copied her later entries, so a send need not
 	// read every owner of the address.
 	until time.Time
+
+	// She gave up the address at removedAt, and a later owner at vacatedAt. Both are zero without such an owner.
+	removedAt time.Time
+	vacatedAt time.Time
+}
+
+// ownedAt reports whether an unsubscribe of the address at t is hers.
+func (k *ownedContact) ownedAt(t time.Time) bool {
+	wasTaken := !t.Before(k.removedAt) && t.Before(k.vacatedAt)
+	return !wasTaken && (k.until.IsZero() || t.Before(k.until))
 }
 
 // isCovered reports whether her opt-outs apply to the contact.
@@ -47,6 +57,8 @@ const (
 select u.tenant, u.ref, ` + ChoicesSQL + `,
        array(select concat_ws(chr(9), k.channel, k.device::text, (k.removed_at is not null)::text,
                               case when ` + isCoveredContactSQL + ` then '' else round(extract(epoch from k.removed_at) * 1000000)::text end,
+                              case when k.vacated_at > k.removed_at then round(extract(epoch from k.removed_at) * 1000000)::text else '' end,
+                              case when k.vacated_at > k.removed_at then round(extract(epoch from k.vacated_at) * 1000000)::text else '' end,
                               k.canonical)
                from @user_contacts k
               where k.tenant = u.tenant and k.ref = u.ref and case when k.removed_at is null then {current} else not k.device end)
@@ -83,13 +95,15 @@ func scanPerson(row pgx.CollectableRow) (Person, error) {
 
 	p.Choices = ParseChoices(choices)
 	for _, line := range contacts {
-		fields := strings.SplitN(line, "\t", 5)
+		fields := strings.SplitN(line, "\t", 7)
 		p.contacts = append(p.contacts, ownedContact{
 			channel:   fields[0],
 			device:    fields[1] == "true",
 			past:      fields[2] == "true",
 			until:     parseUnixMicro(fields[3]),
-			canonical: fields[4],
+			removedAt: parseUnixMicro(fields[4]),
+			vacatedAt: parseUnixMicro(fields[5]),
+			canonical: fields[6],
 		})
 	}
 	return p, nil
@@ -168,13 +182,10 @@ func (people People) AddPastOptOuts(entries map[string][]Suppression) {
 	}
 }
 
-// choiceOf returns an entry of the contact k as its user's choice, if it is one. Entries and repeats from k.until on are another
-// owner's.
+// choiceOf returns an entry of the contact k as its user's choice, if it is one.
 func (e *Suppression) choiceOf(tenant string, ref uuid.UUID, k *ownedContact) (consent.Choice, bool) {
-	whileOwned := func(t time.Time) bool { return k.until.IsZero() || t.Before(k.until) }
-
 	at := e.CreatedAt
-	if e.repeatedAt.After(at) && whileOwned(e.repeatedAt) {
+	if e.repeatedAt.After(at) && k.ownedAt(e.repeatedAt) {
 		at = e.repeatedAt
 	}
 
@@ -190,7 +201,7 @@ func (e *Suppression) choiceOf(tenant string, ref uuid.UUID, k *ownedContact) (c
 	}
 
 	inScope := c.Channel != "" && (e.Tenant == tenant || e.AllTenants)
-	isOwn := whileOwned(e.CreatedAt) && !e.Spares(ref)
+	isOwn := k.ownedAt(at) && !e.Spares(ref)
 	return c, e.Reason == notifyqtype.SuppressionUnsubscribe && inScope && isOwn
 }
 

@@ -38,6 +38,7 @@ func TestSystemPlansOfPurges(t *testing.T) {
 		"hide devices":   {sql: sql(hideDevicesSQL), args: deaths, reads: []string{"user_contacts_address"}},
 		"user stored":    {sql: sql(userStoredSQL), args: []any{tenant, "a"}, reads: []string{"users_pkey"}},
 		"address owners": {sql: sql(addressOwnersSQL), args: []any{[]string{"a"}, tenant, false}, reads: []string{"user_contacts_address"}},
+		"vacate":         {sql: sql(vacateAddressesSQL), args: []any{[]string{"a"}, tenant}, reads: []string{"user_contacts_address", "user_contacts_pkey"}},
 		"closed tenants": {
 			sql:   sql(closedTenantsSQL),
 			args:  []any{[]string{tenant}},

@@ -439,7 +439,8 @@ select s.part, found.recipient
  where s.rest = '';
 
 -- name: store.addressOwnersSQL
-select k.tenant, k.ref, k.channel, k.canonical, case when o.since is not null then greatest(k.removed_at, o.since) end
+select k.tenant, k.ref, k.channel, k.canonical, case when o.since is not null then greatest(k.removed_at, o.since) end,
+       case when k.vacated_at > k.removed_at then k.removed_at end, case when k.vacated_at > k.removed_at then k.vacated_at end
   from (select * from "notifyq".user_contacts k where k.canonical = any($1::text[]) offset 0) k
  cross join lateral (select min(o.registered_at) as since from "notifyq".user_contacts o
                       where k.removed_at is not null and o.canonical = k.canonical and o.tenant || '' = k.tenant
@@ -1328,6 +1329,8 @@ select u.tenant, u.ref, array(select concat_ws(chr(9), p.category, p.channel, ca
                               case when (k.removed_at is null or not k.device and not exists (
                select from "notifyq".user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)) then '' else round(extract(epoch from k.removed_at) * 1000000)::text end,
+                              case when k.vacated_at > k.removed_at then round(extract(epoch from k.removed_at) * 1000000)::text else '' end,
+                              case when k.vacated_at > k.removed_at then round(extract(epoch from k.vacated_at) * 1000000)::text else '' end,
                               k.canonical)
                from "notifyq".user_contacts k
               where k.tenant = u.tenant and k.ref = u.ref and case when k.removed_at is null then false else not k.device end)
@@ -7483,6 +7486,8 @@ select u.tenant, u.ref, array(select concat_ws(chr(9), p.category, p.channel, ca
                               case when (k.removed_at is null or not k.device and not exists (
                select from "notifyq".user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)) then '' else round(extract(epoch from k.removed_at) * 1000000)::text end,
+                              case when k.vacated_at > k.removed_at then round(extract(epoch from k.removed_at) * 1000000)::text else '' end,
+                              case when k.vacated_at > k.removed_at then round(extract(epoch from k.vacated_at) * 1000000)::text else '' end,
                               k.canonical)
                from "notifyq".user_contacts k
               where k.tenant = u.tenant and k.ref = u.ref and case when k.removed_at is null then true else not k.device end)
@@ -7504,6 +7509,8 @@ select u.tenant, u.ref, array(select concat_ws(chr(9), p.category, p.channel, ca
                               case when (k.removed_at is null or not k.device and not exists (
                select from "notifyq".user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)) then '' else round(extract(epoch from k.removed_at) * 1000000)::text end,
+                              case when k.vacated_at > k.removed_at then round(extract(epoch from k.removed_at) * 1000000)::text else '' end,
+                              case when k.vacated_at > k.removed_at then round(extract(epoch from k.vacated_at) * 1000000)::text else '' end,
                               k.canonical)
                from "notifyq".user_contacts k
               where k.tenant = u.tenant and k.ref = u.ref and case when k.removed_at is null then true else not k.device end)
@@ -7520,6 +7527,8 @@ select u.tenant, u.ref, array(select concat_ws(chr(9), p.category, p.channel, ca
                               case when (k.removed_at is null or not k.device and not exists (
                select from "notifyq".user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0)) then '' else round(extract(epoch from k.removed_at) * 1000000)::text end,
+                              case when k.vacated_at > k.removed_at then round(extract(epoch from k.removed_at) * 1000000)::text else '' end,
+                              case when k.vacated_at > k.removed_at then round(extract(epoch from k.vacated_at) * 1000000)::text else '' end,
                               k.canonical)
                from "notifyq".user_contacts k
               where k.tenant = u.tenant and k.ref = u.ref and case when k.removed_at is null then true else not k.device end)
@@ -11870,6 +11879,22 @@ select distinct u.tenant, u.id from (select k.ref from "notifyq".user_contacts k
  cross join lateral (select u.tenant, u.id, u.erasing from "notifyq".users u where u.ref = k.ref offset 0) u
  where not u.erasing and coalesce(u.tenant = $2::text, true) order by 1, 2 limit $3;
 
+-- name: store.vacateAddressesSQL
+with vacant as materialized (
+    select k.canonical, k.channel, max(k.removed_at) as since
+      from (select * from "notifyq".user_contacts k where k.canonical = any($1::text[]) offset 0) k
+     where k.tenant = $2::text and not k.device
+     group by 1, 2 having count(k.removed_at) = count(*)
+), earlier as materialized (
+    select k.tenant, k.ref, k.channel, k.canonical, v.since from vacant v,
+           lateral (select * from "notifyq".user_contacts k
+                     where k.canonical = v.canonical and k.tenant || '' = $2::text and k.channel || '' = v.channel and k.removed_at < v.since
+                       for no key update skip locked) k
+)
+update "notifyq".user_contacts k set vacated_at = e.since from earlier e
+ where k.tenant = any(array[e.tenant]) and k.ref = any(array[e.ref]) and k.channel = any(array[e.channel])
+   and k.canonical || '' = e.canonical;
+
 -- name: store.validKeysSQL
 select k.hash, k.name, k.tenant, k.scopes,
        (extract(epoch from least(k.expires_at, statement_timestamp() + interval '1 day') - statement_timestamp()) * 1000000)::bigint
@@ -13062,12 +13087,14 @@ do $$ begin raise serialization_failure using message = 'the notice was stored b
 with removed as (
     update "notifyq".user_contacts c set removed_at = statement_timestamp(), subscription = null
      where c.tenant = $1 and c.ref = $2::uuid and c.removed_at is null
+    returning c.canonical, c.device
 ), forgotten as (
     delete from "notifyq".user_preferences p where p.tenant = $1 and p.ref = $2::uuid
 ), untimed as (
     delete from "notifyq".user_timings t where t.tenant = $1 and t.ref = $2::uuid
 )
-update "notifyq".users u set erasing = true, name = '', locale = '', time_zone = '', secret = decode($3::text, 'hex') where u.ref = $2::uuid;
+update "notifyq".users u set erasing = true, name = '', locale = '', time_zone = '', secret = decode($3::text, 'hex') where u.ref = $2::uuid
+returning array(select r.canonical from removed r where not r.device);
 
 -- name: users.storeTimingSQL
 insert into "notifyq".user_timings as t (tenant, ref, changed_at, category, channel, frequency, quiet_start, quiet_end)

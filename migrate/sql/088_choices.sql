@@ -5,6 +5,10 @@
 -- True once a worker has stored the opt-outs of new_users, as preferences or as hashes. Otherwise null.
 alter table {{.Schema}}.notice_requests add column if not exists opt_outs_kept boolean;
 
+---- step: add user_contacts.vacated_at ----
+-- When a later owner gave up a past address. The unsubscribe entries between removed_at and then are not this user's.
+alter table {{.Schema}}.user_contacts add column if not exists vacated_at timestamptz;
+
 ---- step: index whether any sign-up is unread ----
 -- Every claim asks that while a sign-up has an opt-out. num_nonnulls() keeps its plan off notice_requests_any_sign_up.
 create index concurrently if not exists notice_requests_any_unread on {{.Schema}}.notice_requests ((array[tenant]))

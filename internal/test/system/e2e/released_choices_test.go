@@ -156,8 +156,8 @@ func (q question) mayDiffer(old map[question]bool, onlyOld bool) bool {
 		return false
 	}
 
-	// 0.10.0 stops her own job too. For plain jobs, it ignores an opt-out of a subchannel and the entry of a past address, whoever
-	// wrote them.
+	// 0.10.0 stops her own job too. For plain jobs, it ignores an opt-out of a subchannel and the entry of a past address, whichever
+	// release wrote them.
 	parent, _, _ := strings.Cut(q.Channel, ".")
 	optedOut := u.subOptOut[q.Category] || u.subOptOut["*"]
 	return (onSubchannel && optedOut) || u.followed[q.Channel] || u.followed[parent]
