@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"net/http/httptest"
 	"os/exec"
 	"slices"
@@ -10,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/cdproto/cdp"
+	"github.com/chromedp/cdproto/target"
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 
@@ -107,13 +110,36 @@ func serveOrders(t *testing.T, orders int) (m *incident, base string) {
 // do fails the test unless all steps work.
 func do(t *testing.T, tab context.Context, steps ...chromedp.Action[chromedp.Void]) { //nolint:revive // t comes first in test helpers
 	t.Helper()
-	require.NoError(t, chromedp.Do(tab, steps...))
+	for i, step := range steps {
+		if err := chromedp.Do(tab, step); err != nil {
+			require.NoError(t, err, "step %d of %d failed at %s", i+1, len(steps), describePage(tab))
+		}
+	}
 }
 
 // got runs an action and returns its result.
 func got[T any](t *testing.T, tab context.Context, a chromedp.Action[T]) T { //nolint:revive // t comes first in test helpers
 	t.Helper()
 	found, err := chromedp.Run(tab, a)
-	require.NoError(t, err)
+	if err != nil {
+		require.NoError(t, err, "the action failed at %s", describePage(tab))
+	}
 	return found
+}
+
+// describePage returns a tab's URL and title, even after the tab's deadline. It asks the browser, because the page may hang.
+func describePage(tab context.Context) string {
+	c := chromedp.FromContext(tab)
+	if c.Target == nil {
+		return "a tab that did not open"
+	}
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(tab), 10*time.Second)
+	defer cancel()
+
+	page, err := cdp.Call(ctx, c.Browser, target.GetTargetInfo, target.GetTargetInfoParams{TargetID: c.Target.TargetID})
+	if err != nil {
+		return fmt.Sprintf("an unknown URL (%v)", err)
+	}
+	return fmt.Sprintf("%s (title %q)", page.TargetInfo.URL, page.TargetInfo.Title)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -124,9 +125,40 @@ func (m *incident) operate(ctx context.Context) error {
 		PerSecond: 0.01,
 		Operation: notifyq.Operation{Actor: "ops", Reason: "mailboxes restored"},
 	})
+	if err != nil {
+		return err
+	}
 
 	m.redrive = redrive.ID
-	return errors.Join(err, m.schedule(ctx, sample{"pickup-code", notifyq.ChannelSMS, "+15550123", 0, &m.waiting}, 39))
+	if err := m.waitUntilFailedAgain(ctx); err != nil {
+		return err
+	}
+
+	return m.schedule(ctx, sample{"pickup-code", notifyq.ChannelSMS, "+15550123", 0, &m.waiting}, 39)
+}
+
+// waitUntilFailedAgain waits until the slow redrive's first job has failed again. Until then the redrive covers every
+// failed job, so the console does not offer to start another.
+func (m *incident) waitUntilFailedAgain(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+
+	redriven := func(job notifyq.Job) bool { return job.RedriveCount > 0 }
+	for {
+		failed, err := m.client.List(ctx, notifyq.ListParams{Status: notifyq.StatusFailed, Limit: 1000})
+		if err != nil {
+			return fmt.Errorf("wait for a redriven job to fail again: %w", err)
+		}
+		if slices.ContainsFunc(failed.Jobs, redriven) {
+			return nil
+		}
+
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("no redriven job failed again: %w", ctx.Err())
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
 }
 
 // seedHistory inserts a day of outcomes, with a period of slow email delivery, and a worker that was killed.
