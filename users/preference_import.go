@@ -74,7 +74,7 @@ func (c *Client) importPreferences(ctx context.Context, q store.Querier, rows []
 		}
 	}
 
-	if optingOut := refsWithOptOuts(rows, refs); optingOut != nil {
+	if optingOut := slices.Collect(maps.Keys(optingOutUsers(rows, refs))); optingOut != nil {
 		if err := c.lockChoices(ctx, q, optingOut...); err != nil {
 			return err
 		}
@@ -82,14 +82,15 @@ func (c *Client) importPreferences(ctx context.Context, q store.Querier, rows []
 	return c.store.StoreChoices(ctx, q, choices)
 }
 
-func refsWithOptOuts(rows []*userRow, refs []string) []string {
-	var optingOut []string
+// optingOutUsers returns the IDs of the users who get an opt-out, by their refs.
+func optingOutUsers(rows []*userRow, refs []string) map[string]string {
+	ids := map[string]string{}
 	for i, row := range rows {
 		if slices.ContainsFunc(row.choices, func(ch store.NewChoice) bool { return ch.State == consent.Off }) {
-			optingOut = append(optingOut, refs[i])
+			ids[refs[i]] = row.ID
 		}
 	}
-	return optingOut
+	return ids
 }
 
 const lockChosenSQL = `
@@ -136,11 +137,7 @@ func (c *Client) importSignUps(ctx context.Context, signUps []*signUp) (unstored
 		if err := c.importPreferences(ctx, q, rows, refs); err != nil {
 			return err
 		}
-
-		if optingOut := refsWithOptOuts(rows, refs); optingOut != nil {
-			return c.store.RemoveHashedSignUps(ctx, q, c.tenant, optingOut)
-		}
-		return nil
+		return c.store.RemoveStoredSignUps(ctx, q, c.tenant, optingOutUsers(rows, refs))
 	})
 	return slices.DeleteFunc(ids, func(id string) bool { return stored[id] }), err
 }

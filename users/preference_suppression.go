@@ -23,7 +23,7 @@ type contactSuppressions struct {
 	address   string
 	device    bool
 	past      bool
-	shared    bool // another user has or had it
+	sharedTo  time.Time // until when another user had it; far in the future if one has it now
 	entries   []store.Suppression
 	others    []store.Suppression // the opt-outs of the address's other users
 	keepAfter time.Time           // if set, an opt-in keeps the entries that were made or repeated later
@@ -31,16 +31,15 @@ type contactSuppressions struct {
 
 // Past contacts are listed only if they are addresses that no other user has or had. An entry may be that user's opt-out.
 const suppressibleSQL = `
-select k.channel, k.canonical, k.address, k.device, k.removed_at is not null, o.shared from @user_contacts k,
-       lateral (select not k.device and exists (
-                    select from @user_contacts o
-                     where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.ref <> k.ref offset 0)
-                offset 0) o (shared)
- where k.tenant = $1 and k.ref = $2::uuid and (k.removed_at is null or not k.device and not o.shared)`
+select k.channel, k.canonical, k.address, k.device, k.removed_at is not null, coalesce(o.until, 'epoch') from @user_contacts k,
+       lateral (select max(coalesce(o.removed_at, '9999-01-01')) from @user_contacts o
+                 where not k.device and o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel
+                   and o.ref <> k.ref) o (until)
+ where k.tenant = $1 and k.ref = $2::uuid and (k.removed_at is null or not k.device and o.until is null)`
 
 func (c *Client) suppressibleStmt(into *[]contactSuppressions, ref uuid.UUID) store.Stmt {
 	var contact contactSuppressions
-	targets := []any{(*string)(&contact.channel), &contact.canonical, &contact.address, &contact.device, &contact.past, &contact.shared}
+	targets := []any{(*string)(&contact.channel), &contact.canonical, &contact.address, &contact.device, &contact.past, &contact.sharedTo}
 	return c.stmt(suppressibleSQL, []any{c.tenant, ref}, targets, func() error {
 		*into = append(*into, contact)
 		return nil
@@ -74,7 +73,9 @@ func (c *Client) removedByOptIn(pref *Preference, contact *contactSuppressions, 
 	if entry.Reason != notifyqtype.SuppressionUnsubscribe || entry.AllTenants || entry.Tenant != c.tenant {
 		return false
 	}
-	if contact.shared && !entry.ExpiresAt.IsZero() { // the other users could not keep it, because a preference cannot expire
+
+	// The other users could not keep it, because a preference cannot expire.
+	if contact.sharedTo.After(entry.CreatedAt) && !entry.ExpiresAt.IsZero() {
 		return false
 	}
 
@@ -89,7 +90,7 @@ func (c *Client) removedByOptIn(pref *Preference, contact *contactSuppressions, 
 	}
 
 	// A past address may have been a mistake, so its owner may have asked for no mail at all.
-	return entry.Source == store.FromPreference || (sameCategory && !contact.past)
+	return !contact.past && (entry.Source == store.FromPreference || sameCategory)
 }
 
 // applySuppressions changes pref if every current contact on its channel is suppressed.

@@ -131,10 +131,10 @@ func (d directory) ReplayRemoval(ctx context.Context, k store.Contact, at time.T
 		if !changed || k.Device {
 			return nil
 		}
-		if err := c.store.KeepOptOuts(ctx, q, []string{k.Canonical}, c.tenant); err != nil {
+		if err := c.store.VacateAddresses(ctx, q, []string{k.Canonical}, c.tenant); err != nil {
 			return err
 		}
-		return c.store.VacateAddresses(ctx, q, []string{k.Canonical}, c.tenant)
+		return c.store.KeepOptOuts(ctx, q, []string{k.Canonical}, c.tenant)
 	})
 
 	return changed, err

@@ -569,14 +569,13 @@ func (c *Client) storeAddresses(ctx context.Context, q store.Querier, added, rem
 		removedCanonicals = removed[removedCanonicalColumn]
 	}
 
+	if err := c.store.VacateAddresses(ctx, q, removedCanonicals, c.tenant); err != nil {
+		return err
+	}
 	if changed := slices.Concat(addedCanonicals, removedCanonicals); len(changed) > 0 {
 		if err := c.store.KeepOptOuts(ctx, q, changed, c.tenant); err != nil {
 			return err
 		}
-	}
-
-	if err := c.store.VacateAddresses(ctx, q, removedCanonicals, c.tenant); err != nil {
-		return err
 	}
 
 	if err := c.writeContactEvents(ctx, q, changes...); err != nil {

@@ -135,13 +135,13 @@ func scanAddressOwner(row pgx.CollectableRow) (addressOwner, error) {
 
 // A locked contact is being taken back or deleted. Waiting for it could deadlock two users who swap addresses.
 var vacateAddressesSQL = register(`
-with vacant as materialized (
+with given_up as materialized (
     select k.canonical, k.channel, max(k.removed_at) as since
       from (select * from @user_contacts k where k.canonical = any($1::text[]) offset 0) k
      where k.tenant = $2::text and not k.device
-     group by 1, 2 having count(k.removed_at) = count(*)
+     group by 1, 2
 ), earlier as materialized (
-    select k.tenant, k.ref, k.channel, k.canonical, v.since from vacant v,
+    select k.tenant, k.ref, k.channel, k.canonical, v.since from given_up v,
            lateral (select * from @user_contacts k
                      where k.canonical = v.canonical and k.tenant || '' = $2::text and k.channel || '' = v.channel and k.removed_at < v.since
                        for no key update skip locked) k
@@ -150,8 +150,8 @@ update @user_contacts k set vacated_at = e.since from earlier e
  where k.tenant = any(array[e.tenant]) and k.ref = any(array[e.ref]) and k.channel = any(array[e.channel])
    and k.canonical || '' = e.canonical`)
 
-// VacateAddresses must follow the removal of canonical addresses from their users. It keeps the unsubscribe entries of those
-// users from passing to the addresses' earlier owners.
+// VacateAddresses must follow the removal of canonical addresses from their users, and precede KeepOptOuts. It keeps the unsubscribe
+// entries of those users from passing to the addresses' earlier owners.
 func (s *Store) VacateAddresses(ctx context.Context, q Querier, addresses []string, tenant string) error {
 	entries, err := s.ReadSuppressions(ctx, q, addresses)
 	if err != nil {

@@ -325,7 +325,7 @@ func (s *Store) HashOptOuts(ctx context.Context, q Querier, derived []Suppressio
 				Category: e.Category,
 				Reason:   e.Reason,
 				Provider: e.Provider,
-				Code:     e.Code,
+				SignUp:   e.SignUp,
 				Erased:   true,
 			})
 		}
@@ -362,7 +362,7 @@ func (s *Store) findSpared(ctx context.Context, q Querier, byAddress map[string]
 			for i := range byAddress[address] {
 				e := &byAddress[address][i]
 				inScope := e.Tenant == tenant && consent.Narrower(e.Channel, channel) != ""
-				if e.ofErasedUser() && inScope && since.Before(e.CreatedAt) {
+				if e.ofErasedUser() && inScope && (since.Before(e.CreatedAt) || e.isOfOtherSignUp(user.id)) {
 					e.spared = append(e.spared, user)
 				}
 			}
@@ -381,7 +381,7 @@ type sparedUser struct {
 }
 
 // Spares reports whether e is known to be another person's opt-out, for the user with that ref. It is if it was left by an
-// erased user while this one already had the address.
+// erased user while this one already had the address, or if it stands for another user's sign-up.
 func (e *Suppression) Spares(ref uuid.UUID) bool {
 	return slices.ContainsFunc(e.spared, func(u sparedUser) bool { return u.ref == ref })
 }

@@ -39,6 +39,7 @@ func TestSystemPlansOfPurges(t *testing.T) {
 		"user stored":    {sql: sql(userStoredSQL), args: []any{tenant, "a"}, reads: []string{"users_pkey"}},
 		"address owners": {sql: sql(addressOwnersSQL), args: []any{[]string{"a"}, tenant, false}, reads: []string{"user_contacts_address"}},
 		"vacate":         {sql: sql(vacateAddressesSQL), args: []any{[]string{"a"}, tenant}, reads: []string{"user_contacts_address", "user_contacts_pkey"}},
+		"sign-up hashes": {sql: sql(removeSignUpHashesSQL), args: []any{uuids(ids)}, reads: []string{"suppressions_pkey"}},
 		"closed tenants": {
 			sql:   sql(closedTenantsSQL),
 			args:  []any{[]string{tenant}},

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"maps"
 	"slices"
 	"strings"
 
@@ -36,6 +37,8 @@ type SignUpOptOut struct {
 
 // OptingOutUser is a user who has an opt-out in a sign-up.
 type OptingOutUser struct {
+	ID string
+
 	// Addresses are those that a stored user's opt-outs cover, or else those of her sign-ups, as they are spelled there.
 	Addresses []SignUpAddress
 
@@ -94,7 +97,7 @@ select r.id from @notice_requests r
 // All entries of a user are read, because one may have the opt-out and another the address.
 func registerOptingOutUsers(signUps string) statement {
 	return register(`
-select e.tenant,
+select e.tenant, e.id,
        (select jsonb_agg(o.value) from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value -> 'preferences', 'null')) o
          where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
                    select lower(c.name collate "C") from @user_categories c order by c.name))))::text,
@@ -151,7 +154,7 @@ func scanOptingOutUser(row pgx.CollectableRow) (OptingOutUser, error) {
 	var u OptingOutUser
 	var optOuts, addresses pgtype.Text
 	var choices []string
-	if err := row.Scan(&u.tenant, &optOuts, &addresses, &choices); err != nil {
+	if err := row.Scan(&u.tenant, &u.ID, &optOuts, &addresses, &choices); err != nil {
 		return OptingOutUser{}, err
 	}
 
@@ -163,46 +166,59 @@ func scanOptingOutUser(row pgx.CollectableRow) (OptingOutUser, error) {
 	return u, err
 }
 
-// CodeSignUp is the Code of a hash that only stands for the opt-outs of sign-ups whose users could not be stored.
-const CodeSignUp = "sign_up"
+// codeSignUp is the Code of the hash of an unstored user's opt-out. No other entry shares its row, so it can go when she is stored.
+const codeSignUp = "sign_up"
 
-func (e *Suppression) isOfSignUp() bool { return e.Code == CodeSignUp && e.isPreference() }
+// isOfOtherSignUp reports whether e is such a hash, and is not that of the user with the ID.
+func (e *Suppression) isOfOtherSignUp(user string) bool {
+	hers := *e
+	hers.SignUp = user
+	return e.Code == codeSignUp && hers.NewID() != e.ID
+}
 
-// RemoveHashedSignUps removes those hashes that the users' stored choices now stand for. They would apply to the addresses' other
-// users too. It writes no event, because a restore may bring the sign-ups back.
-func (s *Store) RemoveHashedSignUps(ctx context.Context, q Querier, tenant string, refs []string) error {
-	var people People
-	var secret Secret
-	read := s.peopleStmt(&people, peopleByKeySQL, slices.Repeat([]string{tenant}, len(refs)), refs)
-	if err := s.QueryAll(ctx, q, read, s.SecretStmt(&secret)); err != nil {
-		return err
+// An erasure locks hashes before requests, and Put after them. A skipped hash still applies only to her and to plain jobs.
+var removeSignUpHashesSQL = register(`
+with mine as materialized (
+    select s.id from unnest($1::uuid[]) x (id), lateral (select s.id from @suppressions s where s.id = x.id for update skip locked) s
+)
+delete from @suppressions s using mine where s.id = any(array[mine.id])`)
+
+// RemoveSignUpHashes removes the hashes of entries with a SignUp. It writes no event, because the opt-outs still apply.
+func (s *Store) RemoveSignUpHashes(ctx context.Context, q Querier, entries []Suppression) error {
+	if len(entries) == 0 {
+		return nil
 	}
 
-	optOuts := people.OptOuts()
-	addresses := make([]string, len(optOuts))
-	for i := range optOuts {
-		addresses[i] = optOuts[i].Address
-	}
-
-	entries, err := s.ReadSuppressionsWith(ctx, q, secret, addresses)
+	secret, err := s.ReadSecret(ctx, q)
 	if err != nil {
 		return err
 	}
 
-	for _, optOut := range optOuts {
-		optOut.setHashAndID(&secret)
-		for _, e := range entries[optOut.Address] {
-			if e.ID != optOut.ID || !e.isOfSignUp() {
-				continue
-			}
-
-			removal := Removal{SuppressionFilter: SuppressionFilter{ID: e.ID}, Seen: e.ChosenAt(), Silent: true}
-			if _, err := s.RemoveSuppressions(ctx, q, removal); err != nil {
-				return err
-			}
-		}
+	ids := make([]uuid.UUID, len(entries))
+	for i, e := range entries {
+		e.setHashAndID(&secret)
+		ids[i] = e.ID
 	}
-	return nil
+	return execLater(ctx, q, s.sql(removeSignUpHashesSQL), uuids(ids))
+}
+
+// RemoveStoredSignUps removes the hashes that users' stored choices now stand for. ids has the users' IDs by their refs.
+func (s *Store) RemoveStoredSignUps(ctx context.Context, q Querier, tenant string, ids map[string]string) error {
+	if len(ids) == 0 {
+		return nil
+	}
+
+	var people People
+	refs := slices.Collect(maps.Keys(ids))
+	if err := s.QueryAll(ctx, q, s.peopleStmt(&people, peopleByKeySQL, slices.Repeat([]string{tenant}, len(refs)), refs)); err != nil {
+		return err
+	}
+
+	optOuts := people.OptOuts()
+	for i := range optOuts {
+		optOuts[i].SignUp = ids[optOuts[i].Owner.String()]
+	}
+	return s.RemoveSignUpHashes(ctx, q, optOuts)
 }
 
 var findUnreadOptOutsSQL = register(`select f.n - 1 from @find_unread_opt_outs($1::text[], $2::text[]) f (n)`)

@@ -7254,7 +7254,7 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
    and ($5 is null or greatest(o.finished_at, case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end) > $5);
 
 -- name: store.optingOutUserSQL
-select e.tenant,
+select e.tenant, e.id,
        (select jsonb_agg(o.value) from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value -> 'preferences', 'null')) o
          where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
                    select lower(c.name collate "C") from "notifyq".user_categories c order by c.name))))::text,
@@ -7289,7 +7289,7 @@ select r.* from unnest($3::text[]::uuid[]) x (id),
  where not exists (select from "notifyq".tenant_limits l where l.tenant = e.tenant and num_nonnulls(l.moved_at) = 1 offset 0);
 
 -- name: store.optingOutUsersSQL
-select e.tenant,
+select e.tenant, e.id,
        (select jsonb_agg(o.value) from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value -> 'preferences', 'null')) o
          where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
                    select lower(c.name collate "C") from "notifyq".user_categories c order by c.name))))::text,
@@ -9500,6 +9500,12 @@ with locked as materialized (
 )
 select count(*), case when min(tenant) = max(tenant) then min(tenant) end from gone;
 
+-- name: store.removeSignUpHashesSQL
+with mine as materialized (
+    select s.id from unnest($1::uuid[]) x (id), lateral (select s.id from "notifyq".suppressions s where s.id = x.id for update skip locked) s
+)
+delete from "notifyq".suppressions s using mine where s.id = any(array[mine.id]);
+
 -- name: store.removeSuppressionsSQL
 -- builder: each combination of filters has its own conditions
 with gone as (
@@ -9571,9 +9577,8 @@ returning q.id, q.claim_token, case when q.expires_at <= mine.now then -1
 -- name: store.repeatOptOutsSQL
 update "notifyq".suppressions s
    set source = case when s.source = x.source then s.source end, refused = case when x.refused then s.refused end,
-       code = case when x.of_sign_up then s.code else nullif(s.code, 'sign_up') end,
        repeated_at = greatest(s.repeated_at, least(x.created_at, statement_timestamp()))
-  from unnest($1::uuid[], $2::text[], $3::boolean[], $4::boolean[], $5::timestamptz[]) x (id, source, refused, of_sign_up, created_at) where s.id = any(array[x.id]);
+  from unnest($1::uuid[], $2::text[], $3::boolean[], $4::timestamptz[]) x (id, source, refused, created_at) where s.id = any(array[x.id]);
 
 -- name: store.repeatRefusalsSQL
 update "notifyq".suppressions s set repeated_at = statement_timestamp() where s.id = any($1::uuid[]) and s.refused;
@@ -11654,7 +11659,7 @@ select p.tenant, p.ref::text, p.at from (
  order by p.at desc fetch first ($6::bigint) rows with ties;
 
 -- name: store.tenantOptingOutUsersSQL
-select e.tenant,
+select e.tenant, e.id,
        (select jsonb_agg(o.value) from jsonb_array_elements(e.entries) x, jsonb_array_elements(nullif(x.value -> 'preferences', 'null')) o
          where o.value -> 'enabled' = 'false' and (o.value ->> 'category' = '*' or lower(o.value ->> 'category' collate "C") = any(array(
                    select lower(c.name collate "C") from "notifyq".user_categories c order by c.name))))::text,
@@ -11880,13 +11885,13 @@ select distinct u.tenant, u.id from (select k.ref from "notifyq".user_contacts k
  where not u.erasing and coalesce(u.tenant = $2::text, true) order by 1, 2 limit $3;
 
 -- name: store.vacateAddressesSQL
-with vacant as materialized (
+with given_up as materialized (
     select k.canonical, k.channel, max(k.removed_at) as since
       from (select * from "notifyq".user_contacts k where k.canonical = any($1::text[]) offset 0) k
      where k.tenant = $2::text and not k.device
-     group by 1, 2 having count(k.removed_at) = count(*)
+     group by 1, 2
 ), earlier as materialized (
-    select k.tenant, k.ref, k.channel, k.canonical, v.since from vacant v,
+    select k.tenant, k.ref, k.channel, k.canonical, v.since from given_up v,
            lateral (select * from "notifyq".user_contacts k
                      where k.canonical = v.canonical and k.tenant || '' = $2::text and k.channel || '' = v.channel and k.removed_at < v.since
                        for no key update skip locked) k
@@ -13138,12 +13143,11 @@ select u.ref, unseen.count + seen.count, unseen.count,
  where u.ref = any($1::text[]::uuid[]) and not u.erasing;
 
 -- name: users.suppressibleSQL
-select k.channel, k.canonical, k.address, k.device, k.removed_at is not null, o.shared from "notifyq".user_contacts k,
-       lateral (select not k.device and exists (
-                    select from "notifyq".user_contacts o
-                     where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.ref <> k.ref offset 0)
-                offset 0) o (shared)
- where k.tenant = $1 and k.ref = $2::uuid and (k.removed_at is null or not k.device and not o.shared);
+select k.channel, k.canonical, k.address, k.device, k.removed_at is not null, coalesce(o.until, 'epoch') from "notifyq".user_contacts k,
+       lateral (select max(coalesce(o.removed_at, '9999-01-01')) from "notifyq".user_contacts o
+                 where not k.device and o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel
+                   and o.ref <> k.ref) o (until)
+ where k.tenant = $1 and k.ref = $2::uuid and (k.removed_at is null or not k.device and o.until is null);
 
 -- name: users.tenantUsersSQL
 select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing from "notifyq".users u where u.tenant = $1 and u.id > $2 order by u.id limit $3;

@@ -57,6 +57,7 @@ type Suppression struct {
 	Event     bool   // write an event if it is new
 	Guessed   bool   // it may belong to another tenant
 	Spelling  string // the address in the event, if the application knows it in another form
+	SignUp    string // the ID of the unstored user whose opt-out it is; each such user has her own entry
 }
 
 // Undeliverable reports whether e records a dead address rather than someone's decision.
@@ -107,6 +108,9 @@ func (e *Suppression) NewID() uuid.UUID {
 	const customUUIDVersion = 8
 
 	name := fmt.Appendf(nil, "%d\n%t\n%s\n%s\n%s\n%s", e.Hash, e.AllTenants, e.Tenant, e.Channel, e.Category, e.Reason)
+	if e.SignUp != "" {
+		name = append(name, "\n"+e.SignUp...)
+	}
 	return uuid.NewHash(sha256.New(), uuid.Nil, name, customUUIDVersion)
 }
 
@@ -194,7 +198,9 @@ func (s *Store) AddSuppressions(ctx context.Context, q Querier, entries []Suppre
 		}
 	}
 
-	if err := s.writeSuppressionChanges(ctx, q, added, false); err != nil {
+	// A repeat that is made now outranks earlier opt-ins, so a restore needs it too.
+	madeNow := slices.DeleteFunc(repeated, func(e Suppression) bool { return e.Erased || !e.CreatedAt.IsZero() })
+	if err := s.writeSuppressionChanges(ctx, q, slices.Concat(added, madeNow), false); err != nil {
 		return 0, err
 	}
 	return len(added), s.writeSuppressionEvents(ctx, q, notifyqtype.TopicSuppressionAdded, added)
@@ -220,7 +226,6 @@ var repeatedOptOutColumns = columns[Suppression]{
 	{"id", "uuid", perItem(func(e *Suppression) pgtype.UUID { return pgUUID(e.ID) })},
 	{"source", "text", perItem(func(e *Suppression) pgtype.Text { return optionalText(e.Source) })},
 	{"refused", "boolean", perItem(func(e *Suppression) pgtype.Bool { return boolean(e.Refused) })},
-	{"of_sign_up", "boolean", perItem(func(e *Suppression) pgtype.Bool { return boolean(e.isOfSignUp()) })},
 	{"created_at", "timestamptz", perItem(func(e *Suppression) pgtype.Timestamptz { return optionalTime(e.CreatedAt) })},
 }
 
@@ -228,7 +233,6 @@ var repeatedOptOutColumns = columns[Suppression]{
 var repeatOptOutsSQL = register(`
 update @suppressions s
    set source = case when s.source = x.source then s.source end, refused = case when x.refused then s.refused end,
-       code = case when x.of_sign_up then s.code else nullif(s.code, '`+CodeSignUp+`') end,
        repeated_at = greatest(s.repeated_at, least(x.created_at, statement_timestamp()))
   from unnest({arrays}) x ({columns}) where s.id = any(array[x.id])`, repeatedOptOutColumns.placeholders(1)...)
 
@@ -269,9 +273,10 @@ func prepareSuppressions(secret *Secret, entries []Suppression) []Suppression {
 		if entry.Erased || entry.HashOnly {
 			entry.Address = ""
 			entry.JobID = uuid.Nil
-			if !entry.isOfSignUp() {
-				entry.Code = ""
-			}
+			entry.Code = ""
+		}
+		if entry.SignUp != "" {
+			entry.Code = codeSignUp
 		}
 
 		kept = append(kept, entry)

@@ -56,9 +56,13 @@ func KeepOptOuts(ctx context.Context, c *action.Client, tx store.Querier, select
 		}
 	}
 
-	if selected.Waiting {
+	if !selected.Waiting {
+		if err := c.Store.RemoveSignUpHashes(ctx, tx, entries); err != nil {
+			return err
+		}
+
 		for i := range entries {
-			entries[i].Code = store.CodeSignUp
+			entries[i].SignUp = ""
 		}
 	}
 
@@ -78,5 +82,9 @@ func optOutsOf(c *action.Client, owner *store.OptingOutUser, channel, text strin
 		return nil
 	}
 
-	return owner.OptOutsAt(store.SignUpAddress{Channel: channel, Address: c.SuppressionAddress(typed, text)}, known)
+	entries := owner.OptOutsAt(store.SignUpAddress{Channel: channel, Address: c.SuppressionAddress(typed, text)}, known)
+	for i := range entries {
+		entries[i].SignUp = owner.ID
+	}
+	return entries
 }

@@ -255,9 +255,13 @@ func (r *replay) suppress(ctx context.Context, c *action.Client, q store.Querier
 		entry.Hash = stored.Hash
 		entry.Address = stored.Address
 		entry.JobID = stored.JobID
+		entry.Refused = stored.Refused
+	}
+
+	// The hash of one user's opt-out spares the address's other users, but the address's own unsubscribe does not.
+	if !isNew && stored.Source != store.FromPreference {
 		entry.Provider = stored.Provider
 		entry.Source = stored.Source
-		entry.Refused = stored.Refused
 	}
 
 	fresh, err := c.Store.WithoutUserOptOuts(ctx, q, []store.Suppression{entry})
