@@ -289,8 +289,10 @@ func TestUserAboveTheCapWaitsAlone(t *testing.T) {
 	_, err = a.Get(t.Context(), "bob")
 	require.ErrorIs(t, err, notifyq.ErrNotFound)
 
+	// The code waits once more if it finds the request locked by the transaction that stores him.
 	setCap(2)
-	require.Equal(t, []string{"bob@example.com [mention]", "bob@example.com [welcome]", "bob@example.com code"}, a.run(time.Hour))
+	sent := append(a.run(time.Hour), a.run(time.Minute)...)
+	require.Equal(t, []string{"bob@example.com [mention]", "bob@example.com [welcome]", "bob@example.com code"}, sent)
 	require.Empty(t, a.requests())
 }
 
