@@ -284,7 +284,7 @@ func (r *Relay) run(ctx context.Context, config func(ownPool *pgxpool.Pool) rela
 	}
 
 	const poolSize = 2
-	ownPool, err := dbpool.GuardedPool(ctx, r.pool, poolSize, r.log)
+	ownPool, err := dbpool.WorkerPool(ctx, r.pool, poolSize, r.store, r.log)
 	if err != nil {
 		return err
 	}

@@ -175,8 +175,8 @@ func (w *Worker) warnOfListMistakes() {
 // A shutdown releases unstarted jobs without using an attempt, and gives running calls ShutdownTimeout to finish. Only
 // provider calls that ignore their context can outlive Run.
 //
-// Run keeps retrying while the database is unavailable, including at startup. It returns [ErrSchema] if the schema is
-// missing or too old, or if the role lacks privileges on it. Run may be called only once.
+// Run keeps retrying while the database is unavailable or is being restored, including at startup. It returns [ErrSchema] if the
+// schema is missing or too old, or if the role lacks privileges on it. Run may be called only once.
 func (w *Worker) Run(ctx context.Context) error {
 	if !w.started.CompareAndSwap(false, true) {
 		return action.Invalid("Worker", "must be run only once")
@@ -265,7 +265,7 @@ func (w *Worker) openPool(ctx context.Context, conns int32) (*pgxpool.Pool, func
 		return w.pool, func() {}, nil
 	}
 
-	pool, err := dbpool.GuardedPool(ctx, w.pool, conns, w.log)
+	pool, err := dbpool.WorkerPool(ctx, w.pool, conns, w.store, w.log)
 	if err != nil {
 		return nil, nil, err
 	}

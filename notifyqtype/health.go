@@ -178,6 +178,10 @@ const ProblemSuppressionKeyLost ProblemCode = "suppression_key_lost"
 // ProblemDatabaseCopied means that the database is a copy, whose older work waits for notifyq.Client.ReleaseCopy or notifyq.Client.CancelCopy.
 const ProblemDatabaseCopied ProblemCode = "database_copied"
 
+// ProblemRestoreIncomplete means that a dump is being restored, or that its restore has failed. Workers write nothing until each
+// table has its key.
+const ProblemRestoreIncomplete ProblemCode = "restore_incomplete"
+
 // Problems of jobs that wait for their tenant's limits, and therefore do not count as lag; see [TenantLimits].
 const (
 	ProblemTenantPaused  ProblemCode = "tenant_paused"  // due jobs wait because an operator paused their tenant

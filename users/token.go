@@ -42,7 +42,7 @@ type signer struct {
 	id     string
 	locale string // for the preference page
 
-	oids store.OIDs // set only by findTokenSigner
+	database store.Identity // set only by findTokenSigner
 }
 
 func (u signer) signature(signed []byte) []byte {
@@ -146,10 +146,10 @@ func (c *Client) findSigner(ctx context.Context, q store.Querier, sql string, ar
 	return user, nil
 }
 
-// findTokenSigner is like findSigner, and also reads the OIDs that tokens need.
+// findTokenSigner is like findSigner, and also reads the database's identity, which tokens need.
 func (c *Client) findTokenSigner(ctx context.Context, q store.Querier, sql string, args ...any) (signer, error) {
 	var user signer
-	oids, err := c.store.QueryWithOIDs(ctx, q, c.qualify(sql), args, func(rows pgx.Rows) error {
+	database, err := c.store.QueryWithIdentity(ctx, q, c.qualify(sql), args, func(rows pgx.Rows) error {
 		_, err := pgx.ForEachRow(rows, user.targets(), func() error { return nil })
 		return err
 	})
@@ -160,7 +160,7 @@ func (c *Client) findTokenSigner(ctx context.Context, q store.Querier, sql strin
 		return signer{}, notifyq.ErrNotFound
 	}
 
-	user.oids = oids
+	user.database = database
 	return user, nil
 }
 
@@ -180,14 +180,17 @@ func (c *Client) readUser(ctx context.Context, what, id string, do func(q store.
 }
 
 // keysOfTokens returns the keys that verify a user's tokens. The first one signs. Without Config.TokenKeys, the key depends on the
-// database's OIDs, so that a copy's tokens do not open the original.
+// database's identity, so that a copy's tokens do not open the original.
 func (c *Client) keysOfTokens(user signer) [][]byte {
 	if c.tokenKeys != nil {
 		return c.tokenKeys.Derive(user.secret)
 	}
 
 	mac := hmac.New(sha256.New, user.secret)
-	fmt.Fprintf(mac, "database %d, table %d", user.oids.Database, user.oids.Table)
+	fmt.Fprintf(mac, "database %d, table %d", user.database.Database, user.database.Table)
+	if salt := user.database.Salt; salt != "" {
+		fmt.Fprintf(mac, ", salt %s", salt)
+	}
 	return [][]byte{mac.Sum(nil)}
 }
 

@@ -1,6 +1,8 @@
 package diagnose
 
 import (
+	"context"
+	"errors"
 	"slices"
 
 	"github.com/notifyq/notifyq/internal/store"
@@ -13,7 +15,38 @@ var decideCopy = Advice{
 	Command: commandLine("release", "copy"),
 }
 
+func (r Reader) checkOrigin(ctx context.Context, snap *snapshot) error {
+	err := r.Store.CheckRestored(ctx, r.Pool)
+	if incomplete, ok := errors.AsType[*store.RestoreError](err); ok {
+		snap.restoring = incomplete.Table
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+
+	snap.origin, err = r.Store.Origin(ctx, r.Pool)
+	if err != nil {
+		return err
+	}
+
+	snap.copyHasWork, err = r.Store.CopyHasWork(ctx, r.Pool, snap.origin)
+	return err
+}
+
 func (s *snapshot) copyProblems() []notifyqtype.Problem {
+	if s.restoring != "" {
+		return []notifyqtype.Problem{{
+			Code:  notifyqtype.ProblemRestoreIncomplete,
+			Level: notifyqtype.HealthCritical,
+			Text:  "A restore of the database is incomplete, so workers wait. The table " + s.restoring + " has no key yet.",
+			Do:    "Wait for the restore. If it has ended, read its errors and repeat it.",
+		}}
+	}
+	if !s.copyHasWork {
+		return nil
+	}
+
 	// Until a worker has recorded the copy, only the operator's snapshot shows whether the workers will hold anything back.
 	willHold := s.origin.Foreign && s.tenant == nil && s.workersKnown() && !slices.ContainsFunc(s.processes, hasAllowlist)
 	if !s.origin.Holds() && !willHold {

@@ -203,9 +203,17 @@ var problemCases = map[notifyqtype.ProblemCode]struct {
 		notifyqtype.HealthWarning, operatorOnly, "No relay is running, with 7 pending events.", "",
 	},
 	notifyqtype.ProblemDatabaseCopied: {
-		func(s *snapshot) { s.origin = store.Origin{Recorded: true, CopiedAt: now} },
+		func(s *snapshot) {
+			s.origin = store.Origin{Recorded: true, CopiedAt: now}
+			s.copyHasWork = true
+		},
 		notifyqtype.HealthCritical, withoutAdvice,
 		"This database is a copy of another one. The jobs, notices and tenants' webhooks that came with it are not sent.", "notifyq copy release",
+	},
+	notifyqtype.ProblemRestoreIncomplete: {
+		func(s *snapshot) { s.restoring = "users" },
+		notifyqtype.HealthCritical, withoutAdvice,
+		"A restore of the database is incomplete, so workers wait. The table users has no key yet.", "",
 	},
 	notifyqtype.ProblemSuppressionKeyLost: {
 		func(s *snapshot) { s.secret = store.SecretState{Lost: true, Suppressions: true} },

@@ -108,6 +108,8 @@ type snapshot struct {
 	disabledEndpoints store.DisabledEndpoints
 	database          store.Writability
 	origin            store.Origin
+	copyHasWork       bool
+	restoring         string // a table that a restore has not finished
 	workers           []store.KnownWorker
 	holds             []store.HoldRow
 	failures          []store.FailureRow
@@ -231,8 +233,7 @@ func (r Reader) checkHolds(ctx context.Context, snap *snapshot) error {
 		return err
 	}
 
-	snap.origin, err = r.Store.Origin(ctx, r.Pool)
-	return err
+	return r.checkOrigin(ctx, snap)
 }
 
 func (r Reader) checkRedrives(ctx context.Context, snap *snapshot) error {

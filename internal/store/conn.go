@@ -106,7 +106,7 @@ func onConn(ctx context.Context, pool *pgxpool.Pool, do func(conn *pgx.Conn) err
 
 	began := time.Now()
 	delete(conn.Conn().PgConn().CustomData(), unconfirmedKey) // may be left over from another caller's commit
-	err = do(conn.Conn())
+	err = restoreWatchOf(conn.Conn()).run(ctx, conn.Conn(), do)
 	switch {
 	case NewConnectionMayWrite(err):
 		pool.Reset() // the other connections use the same server and would fail too

@@ -392,10 +392,21 @@ const maxPrunedBytes = 256 << 20
 func (s *Store) PruneContents(
 	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, _ time.Duration, limit int,
 ) (Pruned, error) {
+	const longestRestore = 24 * time.Hour
+
+	// A restore of only the data loads the contents before their jobs.
+	origin, err := s.workerOrigin(ctx, pool)
+	if err != nil {
+		return Pruned{}, err
+	}
+	if origin.Holds() && time.Since(origin.CopiedAt) < longestRestore {
+		return Pruned{}, nil
+	}
+
 	var hashes []string
 	total := 0
 	var pruned Pruned
-	err := workerRead(ctx, pool, func(b *pgx.Batch) {
+	err = workerRead(ctx, pool, func(b *pgx.Batch) {
 		queueForEachRow(b, s.sql(scanContentsSQL), []any{pgUUID(after), limit}, func(row pgx.CollectableRow) error {
 			// Leave the remaining rows to the next batch. A full count tells the caller to continue.
 			if total >= maxPrunedBytes {

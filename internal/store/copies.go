@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
@@ -26,12 +27,6 @@ const (
 	CancelCopy  CopyDecision = "cancel"
 )
 
-// OIDs identify a database and its schema. A dump or a template copy changes them, but a failover or pg_upgrade does not.
-type OIDs struct {
-	Database int64
-	Table    int64 // of notifications
-}
-
 // Origin says whether the database is a copy.
 type Origin struct {
 	// Recorded is false until RecordOrigin has run in this database. The fields after Foreign are then zero.
@@ -40,10 +35,15 @@ type Origin struct {
 
 	CopiedAt time.Time // zero in an original, and after a release
 	Decision CopyDecision
+
+	isMarked bool // false if only a release without marks has recorded it
 }
 
 // Holds reports whether older work waits for a decision.
 func (o Origin) Holds() bool { return !o.CopiedAt.IsZero() && o.Decision == "" }
+
+// isUndecided is like Holds, and is also true for a copy that nobody has recorded.
+func (o Origin) isUndecided() bool { return o.Foreign || o.Holds() }
 
 // stopsBefore returns the time before which work must not be sent, or zero.
 func (o Origin) stopsBefore() time.Time {
@@ -67,39 +67,11 @@ func (o Origin) FirstOwnJob() uuid.UUID {
 // StopsJob reports whether a job waits for the decision, or is cancelled by it.
 func (o Origin) StopsJob(id uuid.UUID) bool { return isOlder(id, o.FirstOwnJob()) }
 
-// This names no table of the schema, because Citus would then run it on a node, whose OIDs differ.
-var liveOIDsSQL = register(`
-select d.oid::bigint, '@notifications'::regclass::oid::bigint from pg_catalog.pg_database d where d.datname = pg_catalog.current_database()`)
-
-func (s *Store) liveOIDs(ctx context.Context, q Querier) (live OIDs, err error) {
-	err = q.QueryRow(ctx, s.sql(liveOIDsSQL)).Scan(&live.Database, &live.Table)
-	return live, err
-}
-
-func (s *Store) queueLiveOIDs(b *pgx.Batch, live *OIDs) {
-	b.Queue(s.sql(liveOIDsSQL)).QueryRow(scanInto(&live.Database, &live.Table))
-}
-
-// QueryWithOIDs is like Query, and also returns the database's OIDs. With a pool, that takes no further round trip.
-func (s *Store) QueryWithOIDs(ctx context.Context, q Querier, sql string, args []any, collect func(pgx.Rows) error) (live OIDs, err error) {
-	if pool, ok := q.(*pgxpool.Pool); ok {
-		err := poolRead(ctx, pool, func(b *pgx.Batch) {
-			s.queueLiveOIDs(b, &live)
-			b.Queue(sql, args...).Query(collect)
-		})
-		return live, err
-	}
-
-	if err := s.Query(ctx, q, sql, args, collect); err != nil {
-		return OIDs{}, err
-	}
-
-	return s.liveOIDs(ctx, q)
-}
-
 // The table has one row. The order keeps forced plans from adding the cost of a sequential scan.
 var originsSQL = register(`
-select o.database_oid, o.table_oid, o.copied_at, coalesce(o.decision, '') from @database_origins o order by o.database_oid, o.table_oid`)
+select o.database_oid, o.table_oid, o.copied_at, coalesce(o.decision, ''),
+       (select bool_or(m.copied) from ` + marksSQL + ` m where m.database_oid = o.database_oid and m.table_oid = o.table_oid)
+  from @database_origins o order by o.database_oid, o.table_oid`)
 
 // queueOrigin reads the origin in the transaction of a claim. A staging database is often replaced under running workers.
 func (s *Store) queueOrigin(b *pgx.Batch, origin *Origin) {
@@ -119,13 +91,23 @@ func (s *Store) readOrigin(ctx context.Context, q Querier, live OIDs) (origin Or
 	return origin, err
 }
 
+func (s *Store) readLiveOrigin(ctx context.Context, q Querier) (Origin, error) {
+	live, err := s.liveOIDs(ctx, q)
+	if err != nil {
+		return Origin{}, err
+	}
+	return s.readOrigin(ctx, q, live)
+}
+
 func collectOrigin(rows pgx.Rows, live OIDs) (Origin, error) {
 	var origin Origin
 	var stored OIDs
-	targets := []any{&stored.Database, &stored.Table, timeScanner{&origin.CopiedAt}, (*string)(&origin.Decision)}
+	var markCopied pgtype.Bool
+	targets := []any{&stored.Database, &stored.Table, timeScanner{&origin.CopiedAt}, (*string)(&origin.Decision), &markCopied}
 	_, err := pgx.ForEachRow(rows, targets, func() error {
 		origin.Recorded = true
-		origin.Foreign = origin.Foreign || stored != live
+		origin.Foreign = origin.Foreign || stored != live || markCopied.Bool
+		origin.isMarked = markCopied.Valid
 		return nil
 	})
 	if err != nil {
@@ -139,7 +121,8 @@ func collectOrigin(rows pgx.Rows, live OIDs) (Origin, error) {
 }
 
 // readsOriginSQL tests whether the role may read the origin. A reporting role may not.
-var readsOriginSQL = register(`select coalesce(has_table_privilege(to_regclass('@database_origins'), 'select'), false)`)
+var readsOriginSQL = register(`
+select coalesce(has_table_privilege(to_regclass('@database_origins'), 'select') and has_table_privilege(to_regclass('@database_marks'), 'select'), false)`)
 
 // Origin changes nothing. The result is zero if the role may not read it.
 func (s *Store) Origin(ctx context.Context, pool *pgxpool.Pool) (Origin, error) {
@@ -156,8 +139,30 @@ func (s *Store) Origin(ctx context.Context, pool *pgxpool.Pool) (Origin, error) 
 	return origin, err
 }
 
-// ON CONFLICT needs the primary key, which pg_restore creates after it has loaded the table. A worker that runs during a restore
-// thus cannot mistake the table for that of a new database. A restore of only the data lacks that protection.
+// Requests and deliveries have no index by age. A delivery is also held if it is newer, but about an older job.
+var olderWorkSQL = register(`
+select (select true from @notification_queue q where q.id < $1::uuid order by q.id limit 1) is not null
+    or (select true from @notice_requests r where r.ended_at is null and not r.postponed and r.created_at < $2::timestamptz
+         order by r.priority, r.tenant, r.next_attempt_at limit 1) is not null
+    or (select true from @notice_requests r where r.ended_at is null and r.postponed and r.created_at < $2::timestamptz
+         order by r.next_attempt_at limit 1) is not null
+    or (select true from @webhook_deliveries e
+         where e.published_at is null and e.parked_at is null and (e.created_at < $2::timestamptz or e.job_id < $1::uuid)
+         order by e.next_attempt_at, e.id limit 1) is not null`)
+
+// CopyHasWork reports whether the database is an undecided copy, in which older work waits.
+func (s *Store) CopyHasWork(ctx context.Context, pool *pgxpool.Pool, origin Origin) (waits bool, err error) {
+	if !origin.isUndecided() {
+		return false, nil
+	}
+
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(olderWorkSQL), pgUUID(origin.FirstOwnJob()), origin.stopsBefore()).QueryRow(scanInto(&waits))
+	})
+	return waits, err
+}
+
+// The insert locks the row even if it changes nothing.
 var recordOriginSQL = register(`
 with others as (
     delete from @database_origins o where o.database_oid <> $1::bigint or o.table_oid <> $2::bigint returning 1
@@ -167,26 +172,86 @@ select $1::bigint, $2::bigint, max(t.now) from others, (select statement_timesta
 on conflict (database_oid, table_oid) do update set copied_at = excluded.copied_at, decision = null, sweep_after = null
  where excluded.copied_at is not null`)
 
-// recordOrigin stores the database's OIDs, and the time if it is a copy. tx must be a transaction.
+var recordCopySQL = register(`update @database_origins o set copied_at = statement_timestamp(), decision = null, sweep_after = null`)
+
+// recordOrigin stores the database's OIDs and its mark, and the time if it is a copy. tx must be a transaction.
 func (s *Store) recordOrigin(ctx context.Context, tx Querier) (Origin, error) {
+	if _, err := s.checkRestored(ctx, tx); err != nil {
+		return Origin{}, err
+	}
+
 	live, err := s.liveOIDs(ctx, tx)
 	if err != nil {
 		return Origin{}, err
 	}
-
 	if _, err := tx.Exec(ctx, s.sql(recordOriginSQL), live.Database, live.Table); err != nil {
+		return Origin{}, err
+	}
+
+	origin, err := s.readOrigin(ctx, tx, live)
+	if err != nil {
+		return Origin{}, err
+	}
+	if origin.isMarked {
+		return origin, nil
+	}
+
+	if origin.Foreign { // only by its mark
+		if _, err := tx.Exec(ctx, s.sql(recordCopySQL)); err != nil {
+			return Origin{}, err
+		}
+	}
+	if err := s.writeMark(ctx, tx, live); err != nil {
 		return Origin{}, err
 	}
 	return s.readOrigin(ctx, tx, live)
 }
 
-// RecordOrigin returns the origin, and records it if nobody has yet.
-func (s *Store) RecordOrigin(ctx context.Context, pool *pgxpool.Pool) (Origin, error) {
-	var origin Origin
-	if err := workerRead(ctx, pool, func(b *pgx.Batch) { s.queueOrigin(b, &origin) }); err != nil {
+func (s *Store) recordOriginInTx(ctx context.Context, pool *pgxpool.Pool) (origin Origin, err error) {
+	err = InTx(ctx, pool, func(tx Querier) (err error) {
+		origin, err = s.recordOrigin(ctx, tx)
+		return err
+	})
+	if err != nil {
 		return Origin{}, err
 	}
+	return origin, nil
+}
+
+func (s *Store) workerOrigin(ctx context.Context, pool *pgxpool.Pool) (origin Origin, err error) {
+	err = workerRead(ctx, pool, func(b *pgx.Batch) { s.queueOrigin(b, &origin) })
+	return origin, err
+}
+
+// RecordOrigin returns the origin, and records it if nobody has yet.
+func (s *Store) RecordOrigin(ctx context.Context, pool *pgxpool.Pool) (Origin, error) {
+	origin, err := s.workerOrigin(ctx, pool)
+	if err != nil {
+		return Origin{}, err
+	}
+
+	if s.RecordsOrigin && !origin.isMarked {
+		return s.recordOriginInTx(ctx, pool)
+	}
 	return s.ensureRecorded(ctx, pool, origin)
+}
+
+// RecordCopy records the origin only if the database is a copy. It returns a *RestoreError if that is not yet known.
+func (s *Store) RecordCopy(ctx context.Context, pool *pgxpool.Pool) error {
+	if err := s.CheckRestored(ctx, pool); err != nil {
+		return err
+	}
+
+	origin, err := s.Origin(ctx, pool)
+	if err != nil {
+		return err
+	}
+	if !origin.Foreign {
+		return nil
+	}
+
+	_, err = s.recordOriginInTx(ctx, pool)
+	return err
 }
 
 // ensureRecorded returns a zero origin with an error. Without RecordsOrigin, the database counts as an original until another
@@ -198,15 +263,7 @@ func (s *Store) ensureRecorded(ctx context.Context, pool *pgxpool.Pool, origin O
 	if !s.RecordsOrigin {
 		return Origin{Recorded: true}, nil
 	}
-
-	err := InTx(ctx, pool, func(tx Querier) (err error) {
-		origin, err = s.recordOrigin(ctx, tx)
-		return err
-	})
-	if err != nil {
-		return Origin{}, err
-	}
-	return origin, nil
+	return s.recordOriginInTx(ctx, pool)
 }
 
 // copyHoldsSQL is true if work may wait without a due time. The lock orders that with DecideCopy, whose sweep would otherwise

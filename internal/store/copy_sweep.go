@@ -19,12 +19,11 @@ update @database_origins o set decision = $1, sweep_after = ` + firstID + ` wher
 // DecideCopy stores and audits a decision, and sweeps the first batch. It reports false, and changes nothing, if the database is
 // no copy. tx must be a transaction.
 func (s *Store) DecideCopy(ctx context.Context, tx Querier, decision CopyDecision, by notifyqtype.Operation) (isCopy bool, err error) {
-	live, err := s.liveOIDs(ctx, tx)
-	if err != nil {
+	if _, err := s.checkRestored(ctx, tx); err != nil {
 		return false, err
 	}
 
-	origin, err := s.readOrigin(ctx, tx, live)
+	origin, err := s.readLiveOrigin(ctx, tx)
 	if err != nil {
 		return false, err
 	}

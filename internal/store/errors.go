@@ -214,7 +214,8 @@ func IsOutage(err error) bool {
 
 	_, unsent := errors.AsType[*unsentError](err)
 	_, connecting := errors.AsType[*pgconn.ConnectError](err)
-	if unsent || connecting || isConnectionLost(err) || isClosedPool(err) || pgconn.Timeout(err) {
+	_, restoring := errors.AsType[*RestoreError](err)
+	if unsent || connecting || restoring || isConnectionLost(err) || isClosedPool(err) || pgconn.Timeout(err) {
 		return true
 	}
 
@@ -255,6 +256,9 @@ func Describe(err error) string {
 	}
 	if incompatible, ok := errors.AsType[*schema.Error](err); ok {
 		return incompatible.Error()
+	}
+	if restoring, ok := errors.AsType[*RestoreError](err); ok {
+		return restoring.Error()
 	}
 
 	return describeCallError(err)

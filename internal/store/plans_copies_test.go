@@ -23,7 +23,12 @@ func TestSystemPlansOfCopies(t *testing.T) {
 
 	sql := p.store.sql
 	p.check(t, "analyzed", map[string]planned{
-		"jobs":              {sql: sql(copiedJobsSQL), args: []any{pgUUID(uuid.Nil), pgUUID(uuid.Max), planBatch}, reads: []string{queue}},
+		"jobs": {sql: sql(copiedJobsSQL), args: []any{pgUUID(uuid.Nil), pgUUID(uuid.Max), planBatch}, reads: []string{queue}},
+		"older work": {
+			sql:   sql(olderWorkSQL),
+			args:  []any{pgUUID(uuid.Nil), farPast},
+			reads: []string{queue, "notice_requests_due", "notice_requests_postponed", "webhook_deliveries_due"},
+		},
 		"wake jobs":         {sql: sql(wakeCopiedJobsSQL), args: []any{ids}, reads: []string{queue}},
 		"hold notice":       {sql: sql(holdNoticeSQL), args: []any{id, true, true}, reads: []string{requests, origins}},
 		"wake notices":      {sql: sql(wakeCopiedNoticesSQL), args: []any{planBatch}, reads: []string{"notice_requests_postponed", requests}},

@@ -177,9 +177,9 @@ func (p *planTables) maintenancePlans() map[string]planned {
 		},
 		"delete dangling": {
 			sql:  p.store.sql(deleteDanglingSQL),
-			args: []any{pgUUID(uuid.Nil), planBatch},
+			args: []any{pgUUID(uuid.Nil), planBatch, pgUUID(uuid.Nil)},
 			reads: []string{
-				"notification_queue_pkey", "tenant_limits_pkey", jobByID,
+				"notification_queue_pkey", "tenant_limits_pkey", "database_origins_pkey", jobByID,
 				"notification_attempts_pkey", "rate_limit_reservations_pkey", "delivery_reports_pkey",
 			},
 			walks: true,

@@ -11,7 +11,7 @@ import (
 // PortalState is what decides whether a tenant's portal links and sessions are valid.
 type PortalState struct {
 	Now      time.Time
-	Database OIDs
+	Database Identity
 	Moved    bool
 	Purging  bool
 	PurgedAt time.Time // when the latest purge finished
@@ -21,7 +21,7 @@ type PortalState struct {
 func (s *Store) PortalState(ctx context.Context, pool *pgxpool.Pool, tenant string) (state PortalState, err error) {
 	tenants := []string{tenant}
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		s.queueLiveOIDs(b, &state.Database)
+		s.queueIdentity(b, &state.Database)
 		b.Queue(s.sql(cutoffSQL), optionalTime(time.Time{})).QueryRow(scanInto(timeScanner{&state.Now}))
 		b.Queue(s.sql(closedTenantsSQL), tenants).QueryRow(scanInto(&state.Moved, &state.Purging))
 		b.Queue(s.sql(purgesSQL), tenants).Query(func(rows pgx.Rows) error {

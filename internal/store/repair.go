@@ -37,15 +37,23 @@ const hasBacklogLimitSQL = `q.tenant <> ''
 
 // Attempts can quote a recipient, and neither erasure nor retention would find them later.
 //
-// It waits for locks, in ID order, because every claim briefly locks the very rows that block it.
+// It waits for locks, in ID order, because every claim briefly locks the very rows that block it. Rows before the ID $3 are only
+// postponed, because a restore of only the data loads the queue before the notifications.
 var deleteDanglingSQL = register(`
 with walk as materialized (
     select q.id, {blocks} as blocks from @notification_queue q where q.id > $1::uuid and not {hidden} order by q.id limit $2
-), mine as materialized (
-    select q.id
+), locked as materialized (
+    select q.id, q.next_attempt_at
       from walk
-     cross join lateral (select q.id from @notification_queue q where q.id = walk.id and q.status + 0 = {pending} for update) q
+     cross join lateral (select q.id, q.next_attempt_at from @notification_queue q where q.id = walk.id and q.status + 0 = {pending} for update) q
      where walk.blocks
+), held as (
+    update @notification_queue q
+       set waits_for = '`+WaitsForCopy+`',
+           next_attempt_at = case when `+copyHoldsSQL+` then 'infinity' else statement_timestamp() + interval '15 minutes' end
+      from locked where locked.id < $3::uuid and locked.next_attempt_at < 'infinity' and q.id = any(array[locked.id])
+), mine as materialized (
+    select locked.id from locked where locked.id >= $3::uuid
 ), gone as (
     delete from @notification_queue q using mine where q.id = any(array[mine.id])
 ), attempt as (
@@ -61,9 +69,19 @@ select count(*), (select count(*) from mine), max(id::text)::uuid, {hidden} from
 // ErrRowsMayBeHidden means that a repair changed nothing, because row-level security restricts the session.
 var ErrRowsMayBeHidden = errors.New("row-level security may hide rows")
 
-// DeleteDangling reads up to limit queue rows after an ID, and deletes the dangling ones that block others.
+// DeleteDangling reads up to limit queue rows after an ID, and deletes the dangling ones that block others. An undecided copy
+// holds its older ones instead.
 func (s *Store) DeleteDangling(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int) (Pruned, error) {
-	return deleteAfter(ctx, pool, s.sql(deleteDanglingSQL), after, limit)
+	origin, err := s.workerOrigin(ctx, pool)
+	if err != nil {
+		return Pruned{}, err
+	}
+
+	holdBefore := uuid.Nil
+	if origin.isUndecided() {
+		holdBefore = origin.FirstOwnJob()
+	}
+	return deleteBatch(ctx, pool, s.sql(deleteDanglingSQL), pgUUID(after), limit, pgUUID(holdBefore))
 }
 
 const seemsDanglingBookingSQL = `case when r.booked and r.reserved_at > statement_timestamp()
@@ -132,15 +150,15 @@ func (s *Store) DeleteBookingsOf(ctx context.Context, pool *pgxpool.Pool, found 
 
 // DeleteDanglingBookings is like DeleteDangling, for the reservations of rate limits.
 func (s *Store) DeleteDanglingBookings(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int) (Pruned, error) {
-	return deleteAfter(ctx, pool, s.sql(deleteDanglingBookingsSQL), after, limit)
+	return deleteBatch(ctx, pool, s.sql(deleteDanglingBookingsSQL), pgUUID(after), limit)
 }
 
-func deleteAfter(ctx context.Context, pool *pgxpool.Pool, sql string, after uuid.UUID, limit int) (Pruned, error) {
+func deleteBatch(ctx context.Context, pool *pgxpool.Pool, sql string, args ...any) (Pruned, error) {
 	var pruned Pruned
 	var last pgtype.UUID
 	var hidden bool
 	err := poolRecord(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(sql, pgUUID(after), limit).QueryRow(scanInto(&pruned.Read, &pruned.Deleted, &last, &hidden))
+		b.Queue(sql, args...).QueryRow(scanInto(&pruned.Read, &pruned.Deleted, &last, &hidden))
 	})
 	if err != nil {
 		return Pruned{}, err

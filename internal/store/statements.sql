@@ -1318,6 +1318,9 @@ select n.channel
  cross join lateral (select n.channel from "notifyq".notifications n where n.id = o.id offset 0) n
  where o.status = 2;
 
+-- name: store.checkMarkSQL
+update "notifyq".database_marks m set xid = null where m.xid <> m.xmin::text::bigint;
+
 -- name: store.choicesOfUsersSQL
 select u.tenant, u.ref, array(select concat_ws(chr(9), p.category, p.channel, case when (p.reset_at >= p.changed_at) is true then 'cleared' when p.enabled then 'on' else 'off' end,
             round(extract(epoch from case when not (p.reset_at >= p.changed_at) is true then p.changed_at
@@ -2820,11 +2823,20 @@ with walk as materialized (
             then not exists (select from "notifyq".notifications n where n.id = q.id offset 0) else false end as blocks from "notifyq".notification_queue q where q.id > $1::uuid and not (select row_security_active('"notifyq".notifications') or row_security_active('"notifyq".notification_queue')
                  or row_security_active('"notifyq".notification_outcomes') or row_security_active('"notifyq".rate_limit_reservations')
                  or row_security_active('"notifyq".category_usage')) order by q.id limit $2
-), mine as materialized (
-    select q.id
+), locked as materialized (
+    select q.id, q.next_attempt_at
       from walk
-     cross join lateral (select q.id from "notifyq".notification_queue q where q.id = walk.id and q.status + 0 = 0 for update) q
+     cross join lateral (select q.id, q.next_attempt_at from "notifyq".notification_queue q where q.id = walk.id and q.status + 0 = 0 for update) q
      where walk.blocks
+), held as (
+    update "notifyq".notification_queue q
+       set waits_for = 'copy',
+           next_attempt_at = case when exists (
+               select from "notifyq".database_origins o where o.copied_at is not null and o.decision is null
+                order by o.database_oid, o.table_oid for share skip locked) then 'infinity' else statement_timestamp() + interval '15 minutes' end
+      from locked where locked.id < $3::uuid and locked.next_attempt_at < 'infinity' and q.id = any(array[locked.id])
+), mine as materialized (
+    select locked.id from locked where locked.id >= $3::uuid
 ), gone as (
     delete from "notifyq".notification_queue q using mine where q.id = any(array[mine.id])
 ), attempt as (
@@ -7163,6 +7175,16 @@ select pg_notify($1, $2);
 -- name: store.notifyTxSQL
 select pg_notify($1, $2), pg_notify($3, $4);
 
+-- name: store.olderWorkSQL
+select (select true from "notifyq".notification_queue q where q.id < $1::uuid order by q.id limit 1) is not null
+    or (select true from "notifyq".notice_requests r where r.ended_at is null and not r.postponed and r.created_at < $2::timestamptz
+         order by r.priority, r.tenant, r.next_attempt_at limit 1) is not null
+    or (select true from "notifyq".notice_requests r where r.ended_at is null and r.postponed and r.created_at < $2::timestamptz
+         order by r.next_attempt_at limit 1) is not null
+    or (select true from "notifyq".webhook_deliveries e
+         where e.published_at is null and e.parked_at is null and (e.created_at < $2::timestamptz or e.job_id < $1::uuid)
+         order by e.next_attempt_at, e.id limit 1) is not null;
+
 -- name: store.oldestDueEventsSQL
 select coalesce((case when e.channel is not null or (e.tenant is null and e.key = e.id::text and e.topic in ('suppression.changed',
            'preference.changed', 'timing.changed', 'notice.withdrawn', 'contact.changed', 'recipient.erased', 'tenant.purged')) then chr(1) || e.topic else e.topic end) collate "C", ''), coalesce(e.status, 0), e.next_attempt_at
@@ -7327,7 +7349,10 @@ select coalesce((select e.order_key from "notifyq".outbox_events e where e.order
                 (select s.order_key from "notifyq".outbox_signals s order by s.created_at limit 1)) is not null;
 
 -- name: store.originsSQL
-select o.database_oid, o.table_oid, o.copied_at, coalesce(o.decision, '') from "notifyq".database_origins o order by o.database_oid, o.table_oid;
+select o.database_oid, o.table_oid, o.copied_at, coalesce(o.decision, ''),
+       (select bool_or(m.copied) from (select m.database_oid, m.table_oid, m.salt, coalesce(m.xid <> m.xmin::text::bigint, false) as copied
+          from "notifyq".database_marks m order by m.xid offset 0) m where m.database_oid = o.database_oid and m.table_oid = o.table_oid)
+  from "notifyq".database_origins o order by o.database_oid, o.table_oid;
 
 -- name: store.otherAddressesSQL
 select b.position - 1, x.*
@@ -8458,7 +8483,7 @@ select coalesce((select nullif(0
     , 0)), 0);
 
 -- name: store.readsOriginSQL
-select coalesce(has_table_privilege(to_regclass('"notifyq".database_origins'), 'select'), false);
+select coalesce(has_table_privilege(to_regclass('"notifyq".database_origins'), 'select') and has_table_privilege(to_regclass('"notifyq".database_marks'), 'select'), false);
 
 -- name: store.recentCategoriesOfTenantSQL
 select distinct n.category from (select x.tenant, x.category from "notifyq".notifications x where (x.tenant, x.id) < ($1, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.tenant >= $1 and x.tenant <> '' order by x.tenant desc, x.id desc limit $2) n
@@ -8551,6 +8576,9 @@ select r.job_id, r.key, r.occurred_at, r.received_at, coalesce(r.suppress_for_us
  cross join lateral (select * from "notifyq".delivery_reports r where r.job_id = x.id offset 0) r
  where n.tenant = $2 and n.channel = $3 and r.address is null
    and (n.recipient = $4::text or (starts_with($3 || '.', 'EMAIL' || '.') and strpos($4, chr(64)) > 0) and lower(n.recipient collate "C") = lower($4 collate "C"));
+
+-- name: store.recordCopySQL
+update "notifyq".database_origins o set copied_at = statement_timestamp(), decision = null, sweep_after = null;
 
 -- name: store.recordErasureSQL
 select "notifyq".record_erasure($1::text[], $2::text, $3::text, $4::text, $5::integer);
@@ -10427,6 +10455,10 @@ select p.tenant from "notifyq".tenant_purges p where p.finished_at is null order
 select r.id, coalesce((extract(epoch from greatest(coalesce(r.filtered_not_before, r.not_before), r.catch_up_until) - interval '5 seconds' - statement_timestamp()) * 1000000)::bigint, 0)
   from "notifyq".redrives r where r.ended_at is null and r.state = 'running' order by r.started_at limit 100;
 
+-- name: store.saltsSQL
+select m.database_oid, m.table_oid, case when m.copied then 'unrecorded' else coalesce(m.salt::text, '') end from (select m.database_oid, m.table_oid, m.salt, coalesce(m.xid <> m.xmin::text::bigint, false) as copied
+          from "notifyq".database_marks m order by m.xid offset 0) m;
+
 -- name: store.sampleSuppressionsSQL
 select s.id, s.address_hash, coalesce(s.address, ''), coalesce(s.tenant, ''), s.tenant is null, s.channel, s.category, s.reason,
        coalesce(s.provider, ''), coalesce(s.code, ''), s.job_id, coalesce(s.job_category, ''), s.created_at, s.expires_at,
@@ -11391,6 +11423,12 @@ select coalesce((select f.finished_at from "notifyq".finished_jobs f order by f.
 -- name: store.sweepingGroupsSQL
 select tenant, name from "notifyq".groups where sweep_after is not null order by changed_at limit 100;
 
+-- name: store.tablesWithoutKeySQL
+select coalesce(pg_catalog.to_regclass('"notifyq".notifications')::oid::bigint, 0),
+       array(select c.relname::text from pg_catalog.pg_class c
+              where c.relname = any($2::text[]::name[]) and c.relnamespace = pg_catalog.to_regnamespace($1::text)::oid
+                and not exists (select from pg_catalog.pg_index i where i.indrelid = c.oid and i.indisunique and i.indisvalid));
+
 -- name: store.takeFinishedSQL
 with taken as materialized (
     select f.job_id, f.finished_at from "notifyq".finished_jobs f where f.job_id > $1::uuid order by f.job_id limit $2 for update skip locked
@@ -12069,6 +12107,25 @@ select statement_timestamp(), pg_catalog.pg_is_in_recovery() or current_setting(
                 and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = pg_catalog.current_database())
               order by 1),
        coalesce(has_table_privilege(to_regclass('"notifyq".notice_requests'), 'select'), false);
+
+-- name: store.writeMarkSQL
+with old as (
+    delete from "notifyq".database_marks m returning m.database_oid, m.table_oid, m.xid <> m.xmin::text::bigint as copied
+)
+insert into "notifyq".database_marks (xid, database_oid, table_oid, salt)
+select case when not current_setting('citus.version', true) is not null then pg_current_xact_id()::xid::text::bigint end, $1::bigint, $2::bigint,
+       case when bool_or(old.copied) filter (where old.database_oid = $1::bigint and old.table_oid = $2::bigint) then gen_random_uuid() end
+  from old;
+
+-- name: store.writeMarkSQL on Citus
+with old as (
+    delete from "notifyq".database_marks m returning m.database_oid, m.table_oid, m.xid <> m.xmin::text::bigint as copied
+)
+insert into "notifyq".database_marks (xid, database_oid, table_oid, salt)
+select case when not current_setting('citus.version', true) is not null then pg_current_xact_id()::xid::text::bigint end, $1::bigint, $2::bigint,
+       case when bool_or(old.copied) filter (where old.database_oid = $1::bigint and old.table_oid = $2::bigint) then gen_random_uuid() end
+  from old
+returning 1;
 
 -- name: store.writePrelude.before17
 select num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),

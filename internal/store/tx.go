@@ -218,7 +218,7 @@ func runTx(ctx context.Context, conn *pgx.Conn, do func(q Querier) error) error 
 	}
 
 	first := &pgx.Batch{}
-	first.Queue(forcePlansSQL)
+	first.Queue(restoreWatchOf(conn).guard(forcePlansSQL))
 
 	if traitsOf(conn).usesTextFormat {
 		first.Queue(formatsSQL)
@@ -291,7 +291,7 @@ func queueSettings(b *pgx.Batch, conn *pgx.Conn, txPrelude prelude) {
 		settings = txPrelude.since17
 	}
 	if settings != "" {
-		b.Queue(settings)
+		b.Queue(restoreWatchOf(conn).guard(settings))
 	}
 }
 

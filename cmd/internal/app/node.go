@@ -158,6 +158,10 @@ func (n *Node) assemble(ctx context.Context) error {
 		return err
 	}
 
+	if n.cfg.API && !n.cfg.Development {
+		routes = n.recordCopyFirst(routes)
+	}
+
 	n.handler = n.metrics.InstrumentHandler(withTrace(routes))
 	return nil
 }

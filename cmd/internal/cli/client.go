@@ -347,9 +347,11 @@ func isTemporary(err error) bool {
 	return errors.As(err, &apiErr) && apiErr.temporary()
 }
 
-func isTenantMoved(err error) bool {
+func isTenantMoved(err error) bool { return hasCode(err, "tenant_moved") }
+
+func hasCode(err error, code string) bool {
 	var apiErr *apiError
-	return errors.As(err, &apiErr) && apiErr.code == "tenant_moved"
+	return errors.As(err, &apiErr) && apiErr.code == code
 }
 
 func hasStatus(err error, statuses ...int) bool {

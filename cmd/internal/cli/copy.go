@@ -13,7 +13,8 @@ func copyCommand() command {
 		args:    "release|cancel",
 		summary: "send or cancel what came with a copy of the database",
 		details: "A copy of a database holds back its older jobs, notices and tenants' webhooks. " +
-			"Release them after a restore or a move, and cancel them in staging. The command fails if the database is not a copy.",
+			"Release them after a restore or a move, and cancel them in staging. If the database is not a copy, a release does nothing, " +
+			"and a cancellation fails.",
 		example: `notifyq copy release -yes -reason "moved to the new server"`,
 		access:  "the scope operate, and access to all tenants",
 		prepare: func(flags *flag.FlagSet) runFunc {
@@ -48,6 +49,11 @@ var copyQuestions = map[string]string{
 func (s *session) decideCopy(ctx context.Context, action, reason string) error {
 	var after api.Copy
 	raw, err := s.post(ctx, "/copy/"+action, api.Reason{Reason: reason}, &after)
+
+	// A script cannot know whether its switchover has made a copy. Staging that is no copy must stop its script.
+	if action == "release" && hasCode(err, "not_a_copy") {
+		return s.printNothingHeld()
+	}
 	if err != nil {
 		return err
 	}
@@ -60,5 +66,14 @@ func (s *session) decideCopy(ctx context.Context, action, reason string) error {
 	default:
 		s.println("Cancelled. Nothing that came with the copy will be sent.")
 	}
+	return nil
+}
+
+func (s *session) printNothingHeld() error {
+	if s.json {
+		return s.printJSON([]byte(`{"released": false, "nothingHeld": true}`))
+	}
+
+	s.println("Nothing was held. The database is not a copy, or was already released.")
 	return nil
 }

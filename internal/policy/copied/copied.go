@@ -4,7 +4,7 @@
 //
 //  1. Production's first worker has stored the OIDs of its database and of its table notifications in database_origins.
 //  2. The restore gives both new OIDs, so staging's first worker finds a foreign row. It replaces the row with its own, and stores
-//     the time.
+//     the time. Two new servers can assign the same OIDs. The row in database_marks then has another xmin than it names.
 //  3. Older jobs, notice requests and deliveries to tenants' endpoints get an infinite due time when they are claimed. Newer ones
 //     are sent, and so are outbox events.
 //  4. An operator's decision updates the row, and a sweep then wakes or cancels the older work. The first batch runs in the
@@ -16,8 +16,10 @@
 // A worker with a list of allowed recipients records nothing. It obeys a row that another process has recorded, or it would turn
 // copied items and requests into new jobs.
 //
-// This assumes that a copy has other OIDs. A snapshot or a branch has the same, and looks like a failover. Two new servers also
-// assign the same OIDs if they run the same statements. The system identifier would not help, because pg_upgrade changes it too.
+// Workers write nothing until a restore is complete; see internal/store/restoring.go.
+//
+// A snapshot or a branch has the same OIDs and xmin, and looks like a failover. The system identifier would not help, because
+// servers from one image share it, and pg_upgrade changes it.
 package copied
 
 import (
@@ -69,7 +71,7 @@ func (c *Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) er
 	return nil
 }
 
-// Record returns the database's origin, and records it if nobody has yet. It logs each copy once.
+// Record returns the database's origin, and records it if nobody has yet. It logs each copy with older work once.
 func (c *Check) Record(ctx context.Context) (store.Origin, error) {
 	origin, err := c.Store.RecordOrigin(ctx, c.Pool)
 	if err != nil {
@@ -77,7 +79,15 @@ func (c *Check) Record(ctx context.Context) (store.Origin, error) {
 	}
 
 	copiedAt := origin.CopiedAt.UnixMicro()
-	if origin.Holds() && c.logged.Swap(copiedAt) != copiedAt {
+	if c.logged.Load() == copiedAt {
+		return origin, nil
+	}
+
+	hasWork, err := c.Store.CopyHasWork(ctx, c.Pool, origin)
+	if err != nil {
+		return store.Origin{}, err
+	}
+	if hasWork && c.logged.Swap(copiedAt) != copiedAt {
 		c.Logger.ErrorContext(ctx, "worker.database_copied",
 			"since", origin.CopiedAt.UTC(),
 			"advice", "older jobs wait for notifyq copy release or notifyq copy cancel; in Go, call Client.ReleaseCopy or Client.CancelCopy")

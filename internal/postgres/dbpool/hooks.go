@@ -44,6 +44,17 @@ type prepareFunc = func(context.Context, *pgx.Conn) (bool, error)
 
 // GuardedPool is OwnPool for an application's pool. Panics in its hooks become errors, and its tracer's are only logged.
 func GuardedPool(ctx context.Context, pool *pgxpool.Pool, conns int32, log *slog.Logger) (*pgxpool.Pool, error) {
+	return openOwn(ctx, guardedConfig(pool, log), conns)
+}
+
+// WorkerPool is GuardedPool for a worker or a relay, which must not write during a restore of the queue's schema.
+func WorkerPool(ctx context.Context, pool *pgxpool.Pool, conns int32, queue *store.Store, log *slog.Logger) (*pgxpool.Pool, error) {
+	cfg := guardedConfig(pool, log)
+	queue.WatchRestores(cfg)
+	return openOwn(ctx, cfg, conns)
+}
+
+func guardedConfig(pool *pgxpool.Pool, log *slog.Logger) *pgxpool.Config {
 	cfg := pool.Config()
 	cfg.AfterConnect = guard.Func(log, "AfterConnect", cfg.AfterConnect)
 	cfg.BeforeClose = guard.Func(log, "BeforeClose", cfg.BeforeClose)
@@ -86,7 +97,7 @@ func GuardedPool(ctx context.Context, pool *pgxpool.Pool, conns int32, log *slog
 		cfg.ConnConfig.Tracer = &guardedTracer{next: next, log: log}
 	}
 
-	return openOwn(ctx, cfg, conns)
+	return cfg
 }
 
 func guardConnection(cfg *pgx.ConnConfig, log *slog.Logger) {

@@ -70,7 +70,7 @@ const (
 
 // AwaitSchema waits until the database responds, and checks the schema. It returns errors that retrying cannot fix: a
 // *schema.Error, a statement mismatch (see store.IsMismatch), an unsupported pooler or a rejected login. It logs
-// retryEvent while the database is unavailable.
+// retryEvent while the database is unavailable, or is being restored.
 func AwaitSchema(ctx context.Context, pool *pgxpool.Pool, queue *store.Store, log *slog.Logger, retryEvent string) error {
 	timeout := minSchemaCheckTimeout
 	for tries := 1; ; tries++ {
@@ -127,7 +127,7 @@ func checkSchema(ctx context.Context, pool *pgxpool.Pool, queue *store.Store, li
 	if err := queue.Detect(ctx, pool); err != nil {
 		return 0, err
 	}
-	return version, nil
+	return version, queue.CheckRestored(ctx, pool)
 }
 
 // isFinal reports whether retrying cannot fix err: an incompatible schema or pooler, invalid credentials, a panic in

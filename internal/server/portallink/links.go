@@ -46,13 +46,13 @@ var errInvalidGrant = errors.New("the portal's link or session is invalid")
 
 // grant lets somebody use a tenant's portal. Its times are the database's.
 type grant struct {
-	ID        uuid.UUID  `json:"i"` // a session keeps that of its link
-	Tenant    string     `json:"t"`
-	Actor     string     `json:"a"`
-	Key       auth.Hash  `json:"k"` // of the API key that asked for the link
-	IssuedAt  time.Time  `json:"s"`
-	ExpiresAt time.Time  `json:"e"`
-	Database  store.OIDs `json:"d"`
+	ID        uuid.UUID      `json:"i"` // a session keeps that of its link
+	Tenant    string         `json:"t"`
+	Actor     string         `json:"a"`
+	Key       auth.Hash      `json:"k"` // of the API key that asked for the link
+	IssuedAt  time.Time      `json:"s"`
+	ExpiresAt time.Time      `json:"e"`
+	Database  store.Identity `json:"d"`
 }
 
 // NewLink returns a link to a tenant's portal. The link and its session end with the API key. The audit log names the customer as

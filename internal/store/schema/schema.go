@@ -14,11 +14,13 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// are additive, so that workers of the previous release keep running during an upgrade.
-	Version = 89
+	Version = 90
 	// Default is the default schema name.
 	Default = "notifyq"
 	// VersionTable is the table whose only row holds the schema version.
 	VersionTable = "schema_version"
+	// MarksTable is the table whose row tells a dump from its original.
+	MarksTable = "database_marks"
 	// apiKeysTable is the table of API keys.
 	apiKeysTable = "api_keys"
 	// redrivesTable is the table of background redrives.
@@ -42,7 +44,7 @@ func Tables() []string {
 		"tenant_endpoints", "webhook_deliveries", "tenant_senders",
 		"tenant_limits", "tenant_backlogs", "tenant_purges", "finished_jobs",
 		"users", "user_contacts", "user_preferences", "user_timings", "user_categories", "user_notices", "notice_locks", "moved_users",
-		"notice_requests", "database_origins",
+		"notice_requests", "database_origins", MarksTable,
 		consoleSealsTable, consoleSignoutsTable, apiKeysTable,
 	}
 }

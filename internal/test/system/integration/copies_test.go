@@ -125,11 +125,11 @@ func TestSystemDumpUnderARunningWorkerSendsNothingAndOpensNoInbox(t *testing.T) 
 	}, patience, poll)
 	restore("pre-data")
 
-	// A parallel restore can load the jobs first.
-	staging.runTool("pg_restore", "--dbname="+staging.URL, "--data-only", "--table=notifications", "--table=notification_queue", dump)
-	staging.awaitRowCount("@notification_queue where waits_for is not null", len(waiting))
-	staging.runTool("pg_restore", "--dbname="+staging.URL, "--data-only", "--table=database_origins", "--table=schema_version",
-		"--table=users", "--table=notification_outcomes", dump)
+	// A parallel restore can load the queue first.
+	staging.restoreTables(dump, "notification_queue")
+	staging.logs.await(t, "worker.poll_failed")
+	staging.restoreTables(dump, "notifications", "database_origins", "schema_version", "users", "notification_outcomes")
+	require.Equal(t, len(waiting), staging.count("@notification_queue where waits_for is null"))
 	require.Eventually(t, func() bool { // building a key can deadlock with the worker too
 		_ = exec.CommandContext(t.Context(), "pg_restore", "--dbname="+staging.URL, "--section=post-data", dump).Run()
 		return staging.count("pg_indexes where schemaname = $1", staging.Schema) == production.count("pg_indexes where schemaname = $1", staging.Schema)
