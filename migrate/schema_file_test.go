@@ -84,6 +84,8 @@ select c.relname::text, c.relpersistence = 'u',
               union all
              select format('ALTER TABLE %I ALTER %I SET (%s)', c.relname, attname, array_to_string(options, ', '))
                from pg_attribute a, ` + columnOptionsSQL + ` where attrelid = c.oid and options <> '{}'
+              union all
+             select format('ALTER TABLE %I REPLICA IDENTITY FULL', c.relname) where c.relreplident = 'f'
               order by 1)
   from pg_class c where c.relnamespace = 'notifyq'::regnamespace and c.relkind = 'r' order by c.relname`
 

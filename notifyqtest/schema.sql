@@ -245,6 +245,17 @@ CREATE TABLE contents (
 CREATE INDEX contents_hash ON contents (hash);
 CREATE INDEX contents_tenant ON contents (tenant) WHERE tenant <> ''::text;
 
+-- The ID of the transaction that wrote the row.
+CREATE TABLE database_marks (
+    xid          bigint,
+    database_oid bigint NOT NULL,
+    table_oid    bigint NOT NULL,
+    salt         uuid,
+
+    CONSTRAINT database_marks_xid UNIQUE (xid)
+);
+ALTER TABLE database_marks REPLICA IDENTITY FULL;
+
 -- The OIDs of the database in which workers last ran, and the decision about a copy.
 CREATE TABLE database_origins (
     database_oid bigint NOT NULL,
@@ -337,6 +348,8 @@ CREATE TABLE holds (
     CONSTRAINT holds_kind CHECK (kind >= 1 AND kind <= 5)
 ) WITH (fillfactor=50);
 
+---- step: part 2 ----
+
 -- The tenant, channel and category of deleted or moved jobs, for late reports; kept for 90 days after they finished.
 CREATE TABLE job_owners (
     id               uuid NOT NULL,
@@ -349,8 +362,6 @@ CREATE TABLE job_owners (
     CONSTRAINT job_owners_pkey PRIMARY KEY (id)
 );
 CREATE INDEX job_owners_provider_id ON job_owners (provider_id_hash) WHERE provider_id_hash IS NOT NULL;
-
----- step: part 2 ----
 
 -- Moved users' tenants, for old links.
 CREATE TABLE moved_users (
@@ -729,6 +740,8 @@ CREATE TABLE provider_rates (
     CONSTRAINT provider_rates_pkey PRIMARY KEY (channel, provider)
 ) WITH (fillfactor=50);
 
+---- step: part 3 ----
+
 -- Jobs that count against a quota or budget before they are sent, and the state of each tenant's send rate.
 CREATE TABLE quota_reservations (
     job_id        uuid NOT NULL,
@@ -744,8 +757,6 @@ CREATE TABLE quota_reservations (
     CONSTRAINT quota_reservations_pkey PRIMARY KEY (tenant, channel, claim_token, job_id)
 ) WITH (autovacuum_vacuum_scale_factor=0, autovacuum_vacuum_threshold=2000, vacuum_truncate=off);
 CREATE INDEX quota_reservations_recent ON quota_reservations (tenant, channel, reserved_at) WHERE claim_token <> '00000000-0000-0000-0000-000000000000'::uuid AND isfinite(reserved_at);
-
----- step: part 3 ----
 
 -- Used and reserved rate limit slots.
 CREATE TABLE rate_limit_reservations (
@@ -989,6 +1000,8 @@ CREATE TABLE tenant_usage (
 ) WITH (fillfactor=80);
 CREATE INDEX tenant_usage_day ON tenant_usage (day, tenant, channel) WHERE isfinite(day);
 
+---- step: part 4 ----
+
 -- Sent jobs by tenant, channel and day, kept forever; usage is the sum of both tables.
 CREATE TABLE tenant_usage_log (
     id      uuid NOT NULL DEFAULT (lpad(to_hex((date_part('epoch'::text, clock_timestamp()) * 1000::double precision)::bigint), 12, '0'::text) || "right"(replace(gen_random_uuid()::text, '-'::text, ''::text), 20))::uuid,
@@ -1000,8 +1013,6 @@ CREATE TABLE tenant_usage_log (
 
     CONSTRAINT tenant_usage_log_pkey PRIMARY KEY (tenant, id)
 ) WITH (autovacuum_vacuum_scale_factor=0, autovacuum_vacuum_threshold=2000, vacuum_truncate=off);
-
----- step: part 4 ----
 
 -- The channels of each category of notices, for all tenants.
 CREATE TABLE user_categories (
@@ -3831,7 +3842,7 @@ CREATE VIEW notification_jobs AS
 COMMENT ON FUNCTION backlog_room(text,integer,timestamp with time zone) IS 'constraint request_needs_newer_relay';
 COMMENT ON FUNCTION change_tenant_key(text,text,text,bytea,text[],bigint,text,text) IS 'changed in notifyq schema 80';
 COMMENT ON FUNCTION check_event_row(uuid,smallint,integer,smallint,text,text,bytea,integer,uuid,text,timestamp with time zone,timestamp with time zone,text) IS 'marked in notifyq schema 85';
-COMMENT ON FUNCTION check_invariants() IS 'notifyq schema version 89';
+COMMENT ON FUNCTION check_invariants() IS 'notifyq schema version 90';
 COMMENT ON FUNCTION check_limits(text,integer) IS 'constraint job_needs_newer_worker';
 COMMENT ON FUNCTION parse_recipient(text,text) IS 'changed in notifyq schema 73';
 COMMENT ON FUNCTION publish(text,text,text,jsonb,boolean,text,uuid,bytea) IS 'changed in notifyq schema 62';
@@ -3846,4 +3857,4 @@ GRANT EXECUTE ON FUNCTION check_notification_row(text,text,text,smallint,smallin
 GRANT EXECUTE ON FUNCTION check_queue_row(smallint,smallint,smallint,smallint,integer,uuid,text,timestamp with time zone,timestamp with time zone,timestamp with time zone,timestamp with time zone,timestamp with time zone) TO pg_write_all_data;
 GRANT EXECUTE ON FUNCTION record_erasure(text[],text,text,text,integer) TO pg_write_all_data;
 GRANT EXECUTE ON FUNCTION refuse_row(text) TO pg_write_all_data;
-INSERT INTO schema_version (version) VALUES (89);
+INSERT INTO schema_version (version) VALUES (90);

@@ -269,8 +269,7 @@ func (s *Store) applyNotice(
 // claimNotice begins the request's transaction.
 func (s *Store) claimNotice(ctx context.Context, conn *pgx.Conn, claim NoticeClaim) (*NoticeRequest, error) {
 	b := &pgx.Batch{}
-	b.Queue(beginSQL)
-	queueSettings(b, conn, writePrelude)
+	queueBegin(b, conn, beginSQL, writePrelude)
 	b.Queue(noticeSettingsSQL, millisText(noticeLockTimeout+s.Margin), millisText(noticeIdleTimeout+s.Margin))
 
 	var origin Origin

@@ -9,7 +9,6 @@ package store
 import (
 	"context"
 	"slices"
-	"strconv"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -69,7 +68,7 @@ func (s *Store) CheckRestored(ctx context.Context, pool *pgxpool.Pool) error {
 type restoreWatch struct {
 	store     *Store
 	isChecked bool
-	setting   string // continues the select list of a transaction's settings
+	tableOID  int64
 }
 
 const restoreWatchKey = "notifyq: restore"
@@ -103,8 +102,7 @@ func (w *restoreWatch) run(ctx context.Context, conn *pgx.Conn, do func(conn *pg
 			return &unsentError{err}
 		}
 
-		w.setting = w.store.expander.Replace(`, case when pg_catalog.to_regclass('@notifications')::oid is distinct from ` +
-			strconv.FormatInt(oid, 10) + ` then set_config('transaction_read_only', 'on', true) end`)
+		w.tableOID = oid
 	}
 
 	err := do(conn)
@@ -112,10 +110,12 @@ func (w *restoreWatch) run(ctx context.Context, conn *pgx.Conn, do func(conn *pg
 	return err
 }
 
-// guard extends the statement with a transaction's settings.
-func (w *restoreWatch) guard(settings string) string {
-	if w == nil {
-		return settings
+var guardTableSQL = register(`
+select set_config('transaction_read_only', 'on', true) where pg_catalog.to_regclass('@notifications')::oid::bigint is distinct from $1::bigint`)
+
+// queueGuard must precede a transaction's first write.
+func (w *restoreWatch) queueGuard(b *pgx.Batch) {
+	if w != nil {
+		b.Queue(w.store.sql(guardTableSQL), w.tableOID)
 	}
-	return settings + w.setting
 }

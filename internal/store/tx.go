@@ -218,7 +218,8 @@ func runTx(ctx context.Context, conn *pgx.Conn, do func(q Querier) error) error 
 	}
 
 	first := &pgx.Batch{}
-	first.Queue(restoreWatchOf(conn).guard(forcePlansSQL))
+	first.Queue(forcePlansSQL)
+	restoreWatchOf(conn).queueGuard(first)
 
 	if traitsOf(conn).usesTextFormat {
 		first.Queue(formatsSQL)
@@ -278,6 +279,9 @@ func requireUTF8(server, client string) error {
 func queueBegin(b *pgx.Batch, conn *pgx.Conn, begin string, txPrelude prelude) {
 	b.Queue(begin)
 	queueSettings(b, conn, txPrelude)
+	if begin == beginSQL {
+		restoreWatchOf(conn).queueGuard(b)
+	}
 }
 
 func queueSettings(b *pgx.Batch, conn *pgx.Conn, txPrelude prelude) {
@@ -291,7 +295,7 @@ func queueSettings(b *pgx.Batch, conn *pgx.Conn, txPrelude prelude) {
 		settings = txPrelude.since17
 	}
 	if settings != "" {
-		b.Queue(restoreWatchOf(conn).guard(settings))
+		b.Queue(settings)
 	}
 }
 
