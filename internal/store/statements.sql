@@ -5356,6 +5356,9 @@ select f.tenant, (select g.paused_at from "notifyq".groups g where g.tenant = f.
 -- name: store.groupTimesSQL
 select g.paused_at, g.held_until from "notifyq".groups g where g.tenant = $1 and g.name = $2;
 
+-- name: store.guardTableSQL
+select set_config('transaction_read_only', 'on', true) where pg_catalog.to_regclass('"notifyq".notifications')::oid::bigint is distinct from $1::bigint;
+
 -- name: store.hasAnyJobSQL
 select (select n.id from "notifyq".notifications n order by n.id desc limit 1) is not null;
 
