@@ -45,7 +45,7 @@ func (s *server) viaSQL(t *testing.T, request string) (outcome string) {
 	t.Helper()
 	require.NoError(t, s.db.Pool.QueryRow(t.Context(), `
 		select case when replayed then 'replayed' when id is not null then 'new' when error = 'invalid' then detail else error end
-		  from `+s.db.Schema+`.schedule_json($1::text::jsonb)`, request).Scan(&outcome), "%.300s", request)
+		  from `+s.db.Schema+`.try_schedule_json($1::text::jsonb)`, request).Scan(&outcome), "%.300s", request)
 	return outcome
 }
 
@@ -164,7 +164,7 @@ func TestSystemScheduleJSONMatchesHTTP(t *testing.T) {
 	cases := memberCases()
 	times := cases["sendAt"]
 	for member := range s.document(t).Components.Schemas["Notification"].Properties {
-		require.Contains(t, cases, member, "add the new member to schedule_json and to this test")
+		require.Contains(t, cases, member, "add the new member to try_schedule_json and to this test")
 		for i, value := range append([]string{"", "null", "true", "[]", "{}"}, cases[member]...) {
 			s.compare(t, member+strconv.Itoa(i), member, value)
 		}

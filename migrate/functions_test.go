@@ -181,7 +181,7 @@ func TestRoleThatOnlySchedulesNeedsNoGrantForReserves(t *testing.T) {
 	var full, public bool
 	require.NoError(t, tx.QueryRow(ctx, names.Replace(`
 		select array(select coalesce(s.error, 'stored')
-		               from unnest('{a,b}'::text[]) k, {{.Schema}}.schedule(k, 'ann@example.com', 'EMAIL', '{}', tenant => 'acme') s),
+		               from unnest('{a,b}'::text[]) k, {{.Schema}}.try_schedule(k, 'ann@example.com', 'EMAIL', '{}', tenant => 'acme') s),
 		       ({{.Schema}}.check_limits('acme', 1)).backlog_full,
 		       has_function_privilege('public', '{{.Schema}}.check_request_limits'::regproc, 'execute')`)).Scan(&results, &full, &public))
 	require.Equal(t, []string{"stored", "backlog_full"}, results)

@@ -94,7 +94,7 @@ func TestPublishStoresNumbersUpToTheLimit(t *testing.T) {
 func scheduleJSON(t *testing.T, db *dbtest.DB, members string) (detail string) {
 	t.Helper()
 	request := `{"idempotencyKey":"k","recipient":"ann@example.com","channel":"email","payload":{},` + members + `}`
-	row := db.Pool.QueryRow(t.Context(), "select coalesce(detail, '') from "+db.Schema+".schedule_json($1::text::jsonb)", request)
+	row := db.Pool.QueryRow(t.Context(), "select coalesce(detail, '') from "+db.Schema+".try_schedule_json($1::text::jsonb)", request)
 	require.NoError(t, row.Scan(&detail), "%.60s", members)
 	return detail
 }
@@ -183,13 +183,13 @@ func TestTooManyValuesAreRefusedWithoutReadingThem(t *testing.T) {
 		`"extra":` + headersOf("{}", 17): "extra: must have at most 16 entries",
 		`"newUsers":[{"id":"a","addresses":` + headersOf(`"a"`, 17) + `}]`: "newUsers[0].addresses: must have at most 16 entries",
 	} {
-		require.Contains(t, refusalOf(t, db, "notify_json", `{"idempotencyKey":"k","category":"c","to":[],`+members+`}`), want)
+		require.Contains(t, refusalOf(t, db, "try_notify_json", `{"idempotencyKey":"k","category":"c","to":[],`+members+`}`), want)
 	}
 
 	const job = `{"idempotencyKey":"k","recipient":"+15550100","channel":"SMS","payload":`
-	require.Equal(t, "payload: must be at most 65536 bytes", refusalOf(t, db, "schedule_json", job+numbers+`}`))
+	require.Equal(t, "payload: must be at most 65536 bytes", refusalOf(t, db, "try_schedule_json", job+numbers+`}`))
 	require.Equal(t, "fallback.payload: must be at most 65536 bytes",
-		refusalOf(t, db, "schedule_json", job+`{},"fallback":{"recipient":"t","channel":"PUSH","payload":`+numbers+`}}`))
+		refusalOf(t, db, "try_schedule_json", job+`{},"fallback":{"recipient":"t","channel":"PUSH","payload":`+numbers+`}}`))
 }
 
 // jsonb_object_agg over an outer join has a null for each channel that is not in use.
@@ -200,7 +200,7 @@ func TestNullEntriesDoNotCountAsChannels(t *testing.T) {
 	nulls := headersOf("null", 17)
 
 	for _, members := range []string{`"extra":` + nulls, `"newUsers":[{"id":"a","addresses":` + nulls + `}]`} {
-		detail := refusalOf(t, db, "notify_json", `{"idempotencyKey":"k","category":"c","to":[],`+members+`}`)
+		detail := refusalOf(t, db, "try_notify_json", `{"idempotencyKey":"k","category":"c","to":[],`+members+`}`)
 		require.Equal(t, "category: must be declared before it is used", detail) // the last check
 	}
 }
@@ -222,7 +222,7 @@ func TestTheDensestJSONFitsItsLimit(t *testing.T) {
 	} {
 		var detail string
 		request := `{"idempotencyKey":"k","category":"c","to":[],"data":` + data + `}`
-		require.NoError(t, db.Pool.QueryRow(t.Context(), "select detail from "+db.Schema+".notify_json($1::text::jsonb)", request).Scan(&detail))
+		require.NoError(t, db.Pool.QueryRow(t.Context(), "select detail from "+db.Schema+".try_notify_json($1::text::jsonb)", request).Scan(&detail))
 		require.Equal(t, want, detail)
 	}
 }
@@ -267,7 +267,7 @@ func TestTheDeepestJSONIsRefusedWithoutAnException(t *testing.T) {
 
 	require.Equal(t, "payload: must be nested at most 64 deep", scheduleJSON(t, db, `"payload":`+deep))
 	require.Equal(t, "request: must be nested at most 34 deep",
-		refusalOf(t, db, "notify_json", `{"idempotencyKey":"k","category":"c","to":[],"extra":{"EMAIL":{"a":`+deep+`}}}`))
+		refusalOf(t, db, "try_notify_json", `{"idempotencyKey":"k","category":"c","to":[],"extra":{"EMAIL":{"a":`+deep+`}}}`))
 }
 
 func TestLargeNestedPayloadsHaveTheLibrarysCanonicalForm(t *testing.T) {

@@ -170,6 +170,7 @@ func TestSystemEveryOverloadIsRefusedOrLeftAlone(t *testing.T) {
 		"send_webhook", "try_send_webhook", "notify_json", "check_new_users", "text_rule", "find_sign_ups", "measure_json",
 		"find_waiting_opt_outs", "find_opting_out_users", "find_unread_opt_outs", "address_keys",
 		"refuse_row", "check_notification_row", "check_queue_row", "check_event_row",
+		"try_schedule", "try_schedule_json", "try_notify_json",
 	}, functionNames(t, admin, "notifyq"))
 
 	before := text(t, admin, overloadsSQL)

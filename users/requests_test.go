@@ -42,7 +42,7 @@ type rowQuerier interface {
 // tryRequest returns the error and its detail, or "".
 func (a *app) tryRequest(q rowQuerier, request string) (refusal string) {
 	a.t.Helper()
-	sql := "select concat_ws(' ', error, detail) from " + a.db.Schema + ".notify_json($1::text::jsonb)"
+	sql := "select concat_ws(' ', error, detail) from " + a.db.Schema + ".try_notify_json($1::text::jsonb)"
 	require.NoError(a.t, q.QueryRow(a.t.Context(), sql, request).Scan(&refusal))
 	return refusal
 }

@@ -120,7 +120,7 @@ func TestASensitiveCategoryRefusesAJobThatIsNotSensitive(t *testing.T) {
 	a := newStarterApp(t)
 	ctx := t.Context()
 
-	const scheduleSQL = `select coalesce(detail, '') from %s.schedule_json(jsonb_build_object('idempotencyKey', $1::text, 'channel', 'EMAIL',
+	const scheduleSQL = `select coalesce(detail, '') from %s.try_schedule_json(jsonb_build_object('idempotencyKey', $1::text, 'channel', 'EMAIL',
 		'recipient', 'ann@example.com', 'payload', $2::text::jsonb, 'category', $3::text, 'sensitive', $4::boolean))`
 	const payload = `{"subject": "Your code", "text": "` + loginCode + `"}`
 

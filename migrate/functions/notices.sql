@@ -36,8 +36,8 @@ end $$;
 
 
 -- Stores the body of POST /notices as a request, which a worker with users applies. It checks what needs neither templates nor the
--- worker's settings. Invalid input is returned as a row, because an exception would abort the caller's transaction.
-create or replace function {{.Schema}}.notify_json(request jsonb) returns table (error text, detail text)
+-- worker's settings. A refusal is returned as a row, so the transaction stays usable.
+create or replace function {{.Schema}}.try_notify_json(request jsonb) returns table (error text, detail text)
     language plpgsql set search_path = pg_catalog, pg_temp set standard_conforming_strings = on
 as $$
 declare
@@ -175,6 +175,23 @@ begin
                 array_remove(array(select jsonb_array_elements_text(audience)), null), new_users,
                 request - '{idempotencyKey,category,to,template,priority,group,replace,sensitive,tenant,newUsers}'::text[],
                 notice ->> 'priority' is null);
+    end if;
+    return next;
+end $$;
+
+
+-- Like try_notify_json(), but raises a refusal. A trigger that ignored the result would commit its change without the notice.
+create or replace function {{.Schema}}.notify_json(request jsonb) returns table (error text, detail text)
+    language plpgsql set search_path = pg_catalog, pg_temp
+as $$
+begin
+    select * into error, detail from {{.Schema}}.try_notify_json(request);
+    if error is not null then
+        raise using message = detail, errcode = case error
+            when 'invalid' then '22023'
+            when 'tenant_purging' then 'NQ003'
+            when 'tenant_moved' then 'NQ004'
+        end;
     end if;
     return next;
 end $$;

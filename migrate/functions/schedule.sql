@@ -1,12 +1,13 @@
 -- Scheduling
 --
--- Invalid input is returned as a row, because an exception would abort the caller's transaction. Helpers without
--- settings of their own inherit those of schedule_json() and schedule().
+-- schedule_json() and schedule() raise a refusal, because a trigger that ignored the result would commit its change without the
+-- job. Their try_ forms return it, so the transaction stays usable. Helpers without settings of their own inherit those of the
+-- try_ forms.
 
 
 -- Schedules a notification from the body of POST /notifications. To add a field, list it here, validate it in check_job(),
 -- add it to job_fingerprint() and store it in enqueue().
-create or replace function {{.Schema}}.schedule_json(request jsonb)
+create or replace function {{.Schema}}.try_schedule_json(request jsonb)
     returns table (id uuid, replayed boolean, error text, detail text)
     language plpgsql set search_path = pg_catalog, pg_temp set standard_conforming_strings = on
 as $$
@@ -115,10 +116,30 @@ begin
 end $$;
 
 
--- Schedules a notification from positional arguments. The signature is frozen, because older releases grant it by name. It
--- rejects a recipient that is not normalized, whose fingerprint would differ from the library's. recipient_key is the
--- result of the application's ClientConfig.RecipientKey, if it has one.
-create or replace function {{.Schema}}.schedule(
+-- Like try_schedule_json(), but raises a refusal. A shared function for the SQLSTATEs would need grants of its own.
+create or replace function {{.Schema}}.schedule_json(request jsonb)
+    returns table (id uuid, replayed boolean, error text, detail text)
+    language plpgsql set search_path = pg_catalog, pg_temp
+as $$
+begin
+    select * into id, replayed, error, detail from {{.Schema}}.try_schedule_json(request);
+    if error is not null then
+        raise using message = detail, errcode = case error
+            when 'invalid' then '22023'
+            when 'cap_reached' then 'NQ002'
+            when 'tenant_purging' then 'NQ003'
+            when 'tenant_moved' then 'NQ004'
+            when 'key_reused' then 'NQ005'
+            when 'backlog_full' then 'NQ006'
+        end;
+    end if;
+    return next;
+end $$;
+
+
+-- Schedules a notification from positional arguments. It rejects a recipient that is not normalized, whose fingerprint would
+-- differ from the library's. recipient_key is the result of the application's ClientConfig.RecipientKey, if it has one.
+create or replace function {{.Schema}}.try_schedule(
     idempotency_key text, recipient text, channel text, payload text,
     send_at timestamptz default null, delay interval default null, expires_at timestamptz default null,
     priority integer default null, max_attempts integer default null, on_ambiguous text default null,
@@ -140,6 +161,33 @@ begin
 end $$;
 
 
+-- Like try_schedule(), but raises a refusal. The signature is frozen, because older releases grant it by name.
+create or replace function {{.Schema}}.schedule(
+    idempotency_key text, recipient text, channel text, payload text,
+    send_at timestamptz default null, delay interval default null, expires_at timestamptz default null,
+    priority integer default null, max_attempts integer default null, on_ambiguous text default null,
+    tenant text default null, recipient_key text default null
+) returns table (id uuid, replayed boolean, error text, detail text)
+    language plpgsql set search_path = pg_catalog, pg_temp
+as $$
+begin
+    select * into id, replayed, error, detail
+      from {{.Schema}}.try_schedule(idempotency_key, recipient, channel, payload, send_at, delay, expires_at, priority, max_attempts,
+                                    on_ambiguous, tenant, recipient_key);
+    if error is not null then
+        raise using message = detail, errcode = case error
+            when 'invalid' then '22023'
+            when 'cap_reached' then 'NQ002'
+            when 'tenant_purging' then 'NQ003'
+            when 'tenant_moved' then 'NQ004'
+            when 'key_reused' then 'NQ005'
+            when 'backlog_full' then 'NQ006'
+        end;
+    end if;
+    return next;
+end $$;
+
+
 -- Like Client.WakeTx: workers and relays look for due work when the transaction commits.
 create or replace function {{.Schema}}.wake() returns void
     language sql set search_path = pg_catalog, pg_temp
@@ -149,7 +197,7 @@ as $$
 $$;
 
 
--- Validates and stores a job, as ScheduleTx does. job has the fields listed in schedule_json(), with durations in
+-- Validates and stores a job, as ScheduleTx does. job has the fields listed in try_schedule_json(), with durations in
 -- microseconds, and:
 --
 --   given_recipient  the recipient to fingerprint, if it differs from the stored one

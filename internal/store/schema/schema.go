@@ -109,9 +109,11 @@ func Functions() []string {
 func ServiceFunctions() []string {
 	return []string{
 		"schedule(text, text, text, text, timestamptz, interval, timestamptz, integer, integer, text, text, text)",
+		"try_schedule(text, text, text, text, timestamptz, interval, timestamptz, integer, integer, text, text, text)",
 		"wake()",
 		"canonical_payload(json, integer)",
 		"schedule_json(jsonb)",
+		"try_schedule_json(jsonb)",
 		"enqueue(jsonb, text, text)",
 		"request_member(text, jsonb)",
 		"clean_recipient(text, text)",
@@ -149,6 +151,7 @@ func ServiceFunctions() []string {
 		"send_webhook(text, text, json, uuid)",
 		"send_webhook(text, text, jsonb, uuid)",
 		"notify_json(jsonb)",
+		"try_notify_json(jsonb)",
 		"check_new_users(jsonb)",
 		"find_sign_ups(text, text[], boolean)",
 		"find_waiting_opt_outs(text[], text[])",

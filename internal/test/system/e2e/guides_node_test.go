@@ -102,7 +102,7 @@ func checkNodeProgram(t *testing.T, base string, log, mail *output) {
 	require.Equal(t, http.StatusOK, post(path, "application/x-www-form-urlencoded", "List-Unsubscribe=One-Click"))
 	require.NoError(t, order("eve@shop.example"))
 	require.NoError(t, order("max@shop.example"))
-	require.ErrorContains(t, order("max@shop,example"), "invalid: recipient")
+	require.ErrorContains(t, order("max@shop,example"), "error: recipient: ")
 
 	var jobs string
 	until(t, "the jobs end", func() bool {

@@ -175,7 +175,7 @@ func TestSystemSignUpGuideWorksAsWritten(t *testing.T) {
 
 	out, err = signUp("Tab\tby", "tab@example.com")
 	require.Error(t, err)
-	require.Contains(t, out, "invalid: newUsers[0].name")
+	require.Contains(t, out, "error: newUsers[0].name")
 	require.Equal(t, 1, count("select from public.accounts"), "the rejected sign-up is rolled back")
 
 	run("set search_path = public;" + trigger)

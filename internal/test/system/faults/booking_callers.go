@@ -178,7 +178,7 @@ func (c bookingCallers) submitSQL(ctx context.Context, i int) (id uuid.UUID, err
 	r := c.at(i)
 	err = pgx.BeginFunc(ctx, c.pool, func(tx pgx.Tx) error {
 		var detail *string
-		err := tx.QueryRow(ctx, `select id, coalesce(detail, error) from notifyq.schedule_json($1)`, r.body()).Scan(&id, &detail)
+		err := tx.QueryRow(ctx, `select id, coalesce(detail, error) from notifyq.try_schedule_json($1)`, r.body()).Scan(&id, &detail)
 
 		if detail != nil {
 			return fmt.Errorf("%w: %s", errRejected, *detail)

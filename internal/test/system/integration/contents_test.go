@@ -63,7 +63,7 @@ func (b *bundle) contentWriters() map[string]func(notifyq.Notification) (uuid.UU
 			return s.ID, errors.Join(err, tx.Commit())
 		},
 		"sql": func(n notifyq.Notification) (uuid.UUID, error) {
-			result := one[string](b, `select coalesce(id::text, detail) from @schedule($1, $2, $3, $4, tenant => $5, max_attempts => $6)`,
+			result := one[string](b, `select coalesce(id::text, detail) from @try_schedule($1, $2, $3, $4, tenant => $5, max_attempts => $6)`,
 				n.IdempotencyKey, n.Recipient, string(n.Channel), string(n.Payload), n.Tenant, fewAttempts)
 			if id, err := uuid.Parse(result); err == nil {
 				return id, nil

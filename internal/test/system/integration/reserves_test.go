@@ -136,7 +136,7 @@ func TestReserveOfABacklogHoldsWithinOneStatement(t *testing.T) {
 		fromGo = append(fromGo, schedulingResult(s))
 	}
 	require.Equal(t, want, fromGo)
-	require.Equal(t, want, one[[]string](b, `select array(`+schedulingResultSQL+`jsonb_array_elements($1) r, @schedule_json(r))`, bodies))
+	require.Equal(t, want, one[[]string](b, `select array(`+schedulingResultSQL+`jsonb_array_elements($1) r, @try_schedule_json(r))`, bodies))
 }
 
 // Release 0.3.0 writes the limit and leaves the reserve's column unchanged.

@@ -63,11 +63,11 @@ func (b *bundle) schedulingPaths() map[string]func(notifyq.Notification) string 
 		"stdlib": inTx(beginSQL("pgx"), ""),
 		"pq":     inTx(beginSQL("postgres"), ""),
 		"schedule": func(n notifyq.Notification) string {
-			return one[string](b, schedulingResultSQL+`@schedule($1, $2, 'EMAIL', '{}', delay => $3, tenant => $4, priority => nullif($5, 0))`,
+			return one[string](b, schedulingResultSQL+`@try_schedule($1, $2, 'EMAIL', '{}', delay => $3, tenant => $4, priority => nullif($5, 0))`,
 				n.IdempotencyKey, n.Recipient, n.Delay, n.Tenant, int(n.Priority))
 		},
 		"schedule_json": func(n notifyq.Notification) string {
-			return one[string](b, schedulingResultSQL+`@schedule_json($1)`, map[string]any{
+			return one[string](b, schedulingResultSQL+`@try_schedule_json($1)`, map[string]any{
 				"idempotencyKey": n.IdempotencyKey, "recipient": n.Recipient, "channel": n.Channel, "payload": n.Payload,
 				"delaySeconds": n.Delay.Seconds(), "tenant": n.Tenant, "group": n.Group, "replace": n.Replace,
 				"priority": cmp.Or(n.Priority, notifyq.PriorityNormal).String(),
@@ -126,7 +126,7 @@ func TestBatchFillsBacklogInRequestOrder(t *testing.T) {
 	b.schedule(ownedBy("acme"))
 
 	b.limitTenant("bulk", notifyq.TenantLimits{Backlog: 5})
-	require.Equal(t, 10, b.count(`generate_series(0, 19) i, @schedule((i / 2)::text, 'u', 'PUSH', '{}', tenant => 'bulk') s where s.error is null`))
+	require.Equal(t, 10, b.count(`generate_series(0, 19) i, @try_schedule((i / 2)::text, 'u', 'PUSH', '{}', tenant => 'bulk') s where s.error is null`))
 }
 
 func TestProducersShareNoLockOnALargeBacklog(t *testing.T) {

@@ -44,7 +44,7 @@ func scheduleInSQL(b *bundle, tx pgx.Tx, n notifyq.Notification) scheduleRow {
 		}
 		return value
 	}
-	rows, err := tx.Query(b.t.Context(), b.sql(`select * from @schedule($1, $2, $3, $4, $5, $6::bigint * interval '1 microsecond', $7, $8, $9, $10, $11)`),
+	rows, err := tx.Query(b.t.Context(), b.sql(`select * from @try_schedule($1, $2, $3, $4, $5, $6::bigint * interval '1 microsecond', $7, $8, $9, $10, $11)`),
 		n.IdempotencyKey, n.Recipient, string(n.Channel), string(n.Payload), orNull(!n.SendAt.IsZero(), n.SendAt), n.Delay.Microseconds(),
 		orNull(!n.ExpiresAt.IsZero(), n.ExpiresAt), orNull(n.Priority != 0, int(n.Priority)), orNull(n.MaxAttempts != 0, n.MaxAttempts),
 		orNull(n.OnAmbiguous != "", string(n.OnAmbiguous)), n.Tenant)
@@ -159,7 +159,7 @@ func TestScheduleInSQLRefusesWhatTheLibraryRefuses(t *testing.T) {
 			_, err := b.client.ScheduleTx(t.Context(), tx, n)
 			require.ErrorIs(t, err, notifyq.ErrInvalid, "%+v", n)
 		}
-		_, err := tx.Exec(t.Context(), b.sql(`select * from @schedule(null, null, null, null); select @wake()`))
+		_, err := tx.Exec(t.Context(), b.sql(`select * from @try_schedule(null, null, null, null); select @wake()`))
 		require.NoError(t, err)
 	})
 	require.Zero(t, b.count("@notifications"))

@@ -47,10 +47,11 @@ func TestDocumentedTriggerWorksForARoleWithoutGrants(t *testing.T) {
 		create function jsonb_build_object(text, text, text, text) returns jsonb language sql as 'select null::jsonb'`))
 	require.NoError(t, run(`insert into orders values (5, 'bob@bücher.example '), (6, null)`))
 	require.NoError(t, run(`insert into orders values (6, 'skipped@example.com') on conflict do nothing`))
-	require.ErrorContains(t, run(`insert into orders values (7, 'bob@example,com')`), "order 7: recipient: must have a valid domain")
+	require.ErrorContains(t, run(`insert into orders values (7, 'bob@example,com')`), "recipient: must have a valid domain")
 	for _, sql := range []string{
 		`select from notifyq.notifications`,
 		`select notifyq.schedule_json('{}')`,
+		`select notifyq.try_schedule_json('{}')`,
 		`create table own (id bigint, email text); create trigger t after insert on own for each row execute function order_placed()`,
 	} {
 		require.ErrorContains(t, run(sql), "permission denied", sql)

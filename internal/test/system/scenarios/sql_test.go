@@ -251,7 +251,7 @@ func (r *runner) callNotifyJSON(ctx context.Context, body map[string]any, end fu
 	defer func() { _ = tx.Rollback(ctx) }()
 
 	var refusal *string
-	if err := tx.QueryRow(ctx, r.qualify(`select detail from @notify_json($1::text::jsonb)`), string(text)).Scan(&refusal); err != nil {
+	if err := tx.QueryRow(ctx, r.qualify(`select detail from @try_notify_json($1::text::jsonb)`), string(text)).Scan(&refusal); err != nil {
 		return err
 	}
 	if refusal != nil {
