@@ -2179,7 +2179,7 @@ begin
     end loop;
 end $$;
 
-create or replace function {{.Schema}}.notify_json(request jsonb) returns table (error text, detail text)
+create or replace function {{.Schema}}.try_notify_json(request jsonb) returns table (error text, detail text)
     language plpgsql set search_path = pg_catalog, pg_temp set standard_conforming_strings = on
 as $$
 declare
@@ -2317,6 +2317,21 @@ begin
                 array_remove(array(select jsonb_array_elements_text(audience)), null), new_users,
                 request - '{idempotencyKey,category,to,template,priority,group,replace,sensitive,tenant,newUsers}'::text[],
                 notice ->> 'priority' is null);
+    end if;
+    return next;
+end $$;
+
+create or replace function {{.Schema}}.notify_json(request jsonb) returns table (error text, detail text)
+    language plpgsql set search_path = pg_catalog, pg_temp
+as $$
+begin
+    select * into error, detail from {{.Schema}}.try_notify_json(request);
+    if error is not null then
+        raise using message = detail, errcode = case error
+            when 'invalid' then '22023'
+            when 'tenant_purging' then 'NQ003'
+            when 'tenant_moved' then 'NQ004'
+        end;
     end if;
     return next;
 end $$;
@@ -2958,7 +2973,7 @@ begin
     end if;
 end $$;
 
-create or replace function {{.Schema}}.schedule_json(request jsonb)
+create or replace function {{.Schema}}.try_schedule_json(request jsonb)
     returns table (id uuid, replayed boolean, error text, detail text)
     language plpgsql set search_path = pg_catalog, pg_temp set standard_conforming_strings = on
 as $$
@@ -3066,7 +3081,26 @@ begin
     return next;
 end $$;
 
-create or replace function {{.Schema}}.schedule(
+create or replace function {{.Schema}}.schedule_json(request jsonb)
+    returns table (id uuid, replayed boolean, error text, detail text)
+    language plpgsql set search_path = pg_catalog, pg_temp
+as $$
+begin
+    select * into id, replayed, error, detail from {{.Schema}}.try_schedule_json(request);
+    if error is not null then
+        raise using message = detail, errcode = case error
+            when 'invalid' then '22023'
+            when 'cap_reached' then 'NQ002'
+            when 'tenant_purging' then 'NQ003'
+            when 'tenant_moved' then 'NQ004'
+            when 'key_reused' then 'NQ005'
+            when 'backlog_full' then 'NQ006'
+        end;
+    end if;
+    return next;
+end $$;
+
+create or replace function {{.Schema}}.try_schedule(
     idempotency_key text, recipient text, channel text, payload text,
     send_at timestamptz default null, delay interval default null, expires_at timestamptz default null,
     priority integer default null, max_attempts integer default null, on_ambiguous text default null,
@@ -3085,6 +3119,31 @@ begin
         'recipient_rule', case
             when recipient !~ '^[!-~]+$' or channel = 'SMS' and recipient !~ '^[+0-9]+$' or channel = 'EMAIL' and recipient ~ '^@|@$'
             then 'must be in its normal form, of printable ASCII without blanks, and of digits and + for SMS' end), payload, null);
+end $$;
+
+create or replace function {{.Schema}}.schedule(
+    idempotency_key text, recipient text, channel text, payload text,
+    send_at timestamptz default null, delay interval default null, expires_at timestamptz default null,
+    priority integer default null, max_attempts integer default null, on_ambiguous text default null,
+    tenant text default null, recipient_key text default null
+) returns table (id uuid, replayed boolean, error text, detail text)
+    language plpgsql set search_path = pg_catalog, pg_temp
+as $$
+begin
+    select * into id, replayed, error, detail
+      from {{.Schema}}.try_schedule(idempotency_key, recipient, channel, payload, send_at, delay, expires_at, priority, max_attempts,
+                                    on_ambiguous, tenant, recipient_key);
+    if error is not null then
+        raise using message = detail, errcode = case error
+            when 'invalid' then '22023'
+            when 'cap_reached' then 'NQ002'
+            when 'tenant_purging' then 'NQ003'
+            when 'tenant_moved' then 'NQ004'
+            when 'key_reused' then 'NQ005'
+            when 'backlog_full' then 'NQ006'
+        end;
+    end if;
+    return next;
 end $$;
 
 create or replace function {{.Schema}}.wake() returns void
