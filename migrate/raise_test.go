@@ -38,8 +38,8 @@ func TestRefusalIsRaisedUnlessTheTryFormIsCalled(t *testing.T) {
 	db := dbtest.New(t)
 	exec(t, db.Pool, `
 		insert into %[1]s.user_categories values ('news', '{}');
-		insert into %[1]s.tenant_limits (tenant, updated_at, moved_at) values ('moved', now(), now());
-		insert into %[1]s.tenant_limits (tenant, updated_at, backlog) values ('full', now(), 1);
+		insert into %[1]s.tenant_limits (tenant, updated_at, moved_at, backlog) values ('moved', now(), now(), 1);
+		insert into %[1]s.tenant_limits (tenant, updated_at, backlog) values ('full', now(), 1), ('purged', now(), 1);
 		insert into %[1]s.tenant_limits (tenant, updated_at, options) values ('capped', now(), '{"contentBytes": 1}');
 		insert into %[1]s.tenant_purges (tenant, actor, started_at) values ('purged', '', now());
 		select %[1]s.%[2]s`, db.Schema, scheduleCall("full", "first", "{}"))
