@@ -489,7 +489,7 @@ func TestWorkersAndRelaysInheritTheMarginsOfTheirClient(t *testing.T) {
 	require.NoError(t, err)
 
 	publisher := PublisherFunc(func(context.Context, Event) error { return nil })
-	worker, err := NewWorker(pool, WorkerConfig{Client: client, Publisher: publisher})
+	worker, err := NewWorker(pool, WorkerConfig{Client: client, Publisher: publisher, Relay: RelayConfig{Topics: "*"}})
 	require.NoError(t, err)
 
 	require.Equal(t, time.Minute, worker.store.Margin)

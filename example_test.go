@@ -506,7 +506,12 @@ func ExampleClient_PublishTx() {
 	})
 
 	// In production, run a Relay.
-	if err := notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{Client: client, Publisher: broker}); err != nil {
+	err = notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{
+		Client:    client,
+		Publisher: broker,
+		Relay:     notifyq.RelayConfig{Topics: "@application"},
+	})
+	if err != nil {
 		panic(err)
 	}
 

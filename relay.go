@@ -40,13 +40,15 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
-// RelayConfig configures a [Relay]. Only Publisher is required.
+// RelayConfig configures a [Relay]. It needs a Publisher, and usually Topics.
 type RelayConfig struct {
 	// Publisher sends the events.
 	Publisher Publisher
 
-	// Topics selects the events that this relay takes, as in "order.*, invoice.paid, -order.viewed". The default is all of
-	// them. Each event goes to one relay, so give different publishers different topics.
+	// Topics selects the events that this relay takes, as in "order.*, invoice.paid, -order.viewed". Each event goes to
+	// one relay, so give different publishers different topics. "*" takes the application's events and notifyq's.
+	//
+	// The default is "@notifyq" for a webhook.Publisher, and for a type that embeds one. Any other publisher requires Topics.
 	//
 	// A final * matches any text, and a leading - excludes. "@application" matches the application's events, and "@notifyq"
 	// the others. The last pattern that matches decides. The limit is 4,096 bytes. A pattern that looks like a regular
@@ -153,6 +155,15 @@ func NewRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 	if cfg.Publisher == nil {
 		return nil, action.Invalid("Publisher", "must not be nil")
 	}
+
+	if cfg.Topics == "" {
+		cfg.Topics = topics.DefaultFor(cfg.Publisher)
+		core.Of(&cfg).DefaultTopics = true
+	}
+	if cfg.Topics == "" {
+		return nil, action.Invalid("Topics", `must select the publisher's events: "@application" for yours, "@notifyq" for notifyq's, or "*" for both`)
+	}
+
 	return newRelay(pool, cfg)
 }
 

@@ -226,7 +226,8 @@ type WorkerConfig struct {
 	Publisher Publisher
 
 	// Relay configures that relay. Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention and ParkedRetention
-	// come from the worker and must not be set here. ShutdownTimeout defaults to the worker's.
+	// come from the worker and must not be set here. ShutdownTimeout defaults to the worker's. Topics is required unless
+	// the Publisher is a webhook.Publisher.
 	Relay RelayConfig
 
 	// TenantWebhooks, if set, makes the worker send events to the endpoints that tenants own. Every worker records

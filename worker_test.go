@@ -394,7 +394,7 @@ func TestClockJumpDoesNotAbandonEvents(t *testing.T) {
 	p := newCourier()
 	const events = 3
 	b.publish(events)
-	b.relay(notifyq.RelayConfig{Publisher: p, Timeout: 30 * time.Second, Lease: 32 * time.Second}.WithClock(clock))
+	b.relay(notifyq.RelayConfig{Publisher: p, Topics: "*", Timeout: 30 * time.Second, Lease: 32 * time.Second}.WithClock(clock))
 	for range events {
 		p.next(t)
 	}
@@ -434,7 +434,7 @@ func TestClockJumpDoesNotDisableEndpoints(t *testing.T) {
 	clock := &timing.Clock{}
 	p := shop{newCourier()}
 	b.publish(1)
-	b.relay(notifyq.RelayConfig{Publisher: p}.WithClock(clock))
+	b.relay(notifyq.RelayConfig{Publisher: p, Topics: "*"}.WithClock(clock))
 	p.next(t)
 	p.next(t) // the first failure is recorded
 	clock.Step(6 * day)

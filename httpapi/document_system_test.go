@@ -82,6 +82,7 @@ func (s *server) causeEveryEvent(t *testing.T, operator, tenant *inbox) {
 	worker, err := notifyq.NewWorker(s.db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
 		Schema: s.db.Schema, Client: client, Publisher: operator, TenantWebhooks: hooks, RequestEvents: true, PollInterval: 50 * time.Millisecond,
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: byName{}}}, Logger: quiet,
+		Relay: notifyq.RelayConfig{Topics: "*"},
 	}))
 	require.NoError(t, err)
 	ended := make(chan error, 1)

@@ -258,6 +258,7 @@ func TestRunDuePublishesRequestEvents(t *testing.T) {
 	t.Parallel()
 	w, events := newWorld(t), &notifyqtest.Publisher{}
 	w.cfg.RequestEvents, w.cfg.Publisher = true, events
+	w.cfg.Relay.Topics = "*"
 	w.after(0)
 	_, err := w.client.Cancel(t.Context(), w.schedule("a"), notifyq.Operation{})
 	require.NoError(t, err)

@@ -2,7 +2,11 @@ package notifyqtest_test
 
 import (
 	"errors"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -59,6 +63,7 @@ func TestRunDuePublishesOrderedEvents(t *testing.T) {
 		return nil
 	}}
 	w.cfg.Publisher = publisher
+	w.cfg.Relay.Topics = "*"
 	w.publishOrdered("order", "a", "first", "retried", "postponed", "last")
 	w.publishOrdered("invoice", "b", "refused", "blocked")
 
@@ -93,6 +98,76 @@ func TestRunDueLeavesOtherTopics(t *testing.T) {
 	w.cfg.Relay.Topics = "@notifyq"
 	w.after(0)
 	require.Len(t, publisher.Of(notifyq.TopicSent), 1)
+}
+
+func TestWebhookTakesTheApplicationsEventsOnlyIfItsTopicsSaySo(t *testing.T) {
+	t.Parallel()
+	var outcomes, orders atomic.Int32
+	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		switch r.Header.Get("X-Webhook-Topic") {
+		case notifyq.TopicSent:
+			outcomes.Add(1)
+		case "order":
+			orders.Add(1)
+		}
+	}))
+	defer receiver.Close()
+
+	hook, err := webhook.New(webhook.Config{
+		URL:        receiver.URL,
+		Secrets:    []string{"whsec_" + strings.Repeat("abcd", 11)},
+		AllowCIDRs: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
+	})
+	require.NoError(t, err)
+	defer hook.CloseIdleConnections()
+
+	w := newWorld(t)
+	w.cfg.Publisher = hook
+	w.schedule("job")
+	w.publishOrdered("order", "a", "created")
+	w.after(0)
+	require.EqualValues(t, 1, outcomes.Load())
+	require.Zero(t, orders.Load())
+
+	broker := &notifyqtest.Publisher{}
+	w.cfg.Publisher = broker
+	w.cfg.Relay.Topics = "@application"
+	w.after(0)
+	require.Equal(t, []string{"created"}, steps(broker.Events()))
+
+	w.cfg.Publisher = hook
+	w.cfg.Relay.Topics = "*"
+	w.publishOrdered("order", "a", "paid")
+	w.after(0)
+	require.EqualValues(t, 1, orders.Load())
+}
+
+func TestOnlyAWebhookHasDefaultTopics(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	hook, err := webhook.New(webhook.Config{URL: "https://example.test", Secrets: []string{"whsec_" + strings.Repeat("abcd", 11)}})
+	require.NoError(t, err)
+
+	for name, c := range map[string]struct {
+		publisher  notifyq.Publisher
+		hasDefault bool
+	}{
+		"a webhook":                     {publisher: hook, hasDefault: true},
+		"an embedded webhook":           {publisher: struct{ *webhook.Publisher }{hook}, hasDefault: true},
+		"a webhook behind an interface": {publisher: struct{ notifyq.EndpointPublisher }{hook}},
+		"a broker":                      {publisher: &notifyqtest.Publisher{}},
+	} {
+		_, relayErr := notifyq.NewRelay(w.Pool, notifyq.RelayConfig{Publisher: c.publisher})
+		_, workerErr := notifyq.NewWorker(w.Pool, notifyq.WorkerConfig{Publisher: c.publisher})
+		for _, err := range []error{relayErr, workerErr} {
+			if c.hasDefault {
+				assert.NoError(t, err, name)
+				continue
+			}
+			assert.ErrorIs(t, err, notifyq.ErrInvalid, name)
+			assert.ErrorContains(t, err, "Topics", name)
+		}
+	}
 }
 
 func TestPublisherGetsItsTopicsWithoutTheEventsOfJobs(t *testing.T) {

@@ -128,7 +128,7 @@ func TestRunDuePublishesOutcomeEvents(t *testing.T) {
 		return nil
 	}}
 	require.NoError(t, notifyqtest.RunDue(ctx, db.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
-		Schema: db.Schema, Publisher: publisher,
+		Schema: db.Schema, Publisher: publisher, Relay: notifyq.RelayConfig{Topics: "*"},
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: &notifyqtest.Provider{}}},
 	})))
 	require.Len(t, publisher.Of("order.paid"), 3)

@@ -326,7 +326,7 @@ func anythingDue(
 	if cfg.Publisher == nil {
 		return false, nil
 	}
-	filter, _ := topics.Parse(cfg.Relay.Topics) // NewWorker has checked it
+	filter, _ := topics.Parse(cmp.Or(cfg.Relay.Topics, topics.DefaultFor(cfg.Publisher))) // NewWorker has checked it
 	return queue.EventsDueSoon(ctx, pool, dueSoonMargin, filter, worker.Stats().Relay.Failed > 0)
 }
 

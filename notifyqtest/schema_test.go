@@ -47,7 +47,7 @@ func TestSchemaDefaultsToTheClients(t *testing.T) {
 		require.ErrorContains(t, err, "must use the same schema", name)
 	}
 
-	relayCfg := notifyq.RelayConfig{Client: client, Publisher: &notifyqtest.Publisher{}}
+	relayCfg := notifyq.RelayConfig{Client: client, Publisher: &notifyqtest.Publisher{}, Topics: "*"}
 	_, err = notifyq.NewRelay(db.Pool, relayCfg)
 	require.NoError(t, err)
 

@@ -142,6 +142,7 @@ func TestOptOutIsPublishedOnceAndSurvivesErasure(t *testing.T) {
 	s := open(t)
 	var events notifyqtest.Publisher
 	s.worker.Publisher = &events
+	s.worker.Relay.Topics = "*"
 	link := s.send(mail{})[0].UnsubscribeURL
 	s.request("POST", link, oneClick, 200)
 	s.request("POST", link, oneClick, 200)

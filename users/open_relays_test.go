@@ -57,7 +57,10 @@ func TestAnAppWithoutProvidersPublishesEvents(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	publisher := &notifyqtest.Publisher{}
-	app := runWithoutProviders(t, db, func(s *users.Setup) { s.Worker.Publisher = publisher })
+	app := runWithoutProviders(t, db, func(s *users.Setup) {
+		s.Worker.Publisher = publisher
+		s.Worker.Relay.Topics = "*"
+	})
 
 	require.NoError(t, pgx.BeginFunc(t.Context(), db.Pool, func(tx pgx.Tx) error {
 		_, err := app.Queue.PublishTx(t.Context(), tx, notifyq.Event{Topic: "order.paid", Body: []byte(`{}`)})

@@ -168,6 +168,7 @@ func TestSystemATenantsEventsNameItsUserUntilErasure(t *testing.T) {
 	root.worker.TenantWebhooks = hooks
 	root.worker.Publisher = outbox
 	root.worker.Relay = hooks.Relay
+	root.worker.Relay.Topics = "*"
 	root.worker.RequestEvents = true
 	a := root.tenant("acme")
 	a.put(person("zoe-42", "zoe-old@example.com"))

@@ -59,7 +59,7 @@ type RelayOptions struct {
 	// TopicsReviewed is set if the caller has reported the mistakes in the list of topics.
 	TopicsReviewed bool
 
-	// DefaultTopics is set if Topics is the default of WEBHOOK_TOPICS.
+	// DefaultTopics is set if Topics is a webhook's default, which nobody chose.
 	DefaultTopics bool
 }
 

@@ -103,7 +103,7 @@ func (g relayGroup) describe() string {
 	}
 
 	takes := "all topics"
-	if !g.topics.IsZero() {
+	if !g.topics.TakesAll() {
 		takes = fmt.Sprintf("%.100q", g.topics.String())
 	}
 	return name + " on " + processNames(g.processes) + " takes " + takes
@@ -125,7 +125,7 @@ func (r Reader) checkRelays(ctx context.Context, snap *snapshot) error {
 	}
 
 	relays := snap.relays()
-	takesAll := slices.ContainsFunc(relays, func(g relayGroup) bool { return g.topics.IsZero() })
+	takesAll := slices.ContainsFunc(relays, func(g relayGroup) bool { return g.topics.TakesAll() })
 	if len(relays) > 0 && (!takesAll || snap.outbox.OldestDue > 0) { // forwarded requests are not among all topics
 		snap.dueTopics, err = r.Store.TopicsDueSince(ctx, r.Pool)
 		if err != nil {
@@ -246,8 +246,8 @@ func (s *snapshot) noRelayProblems(relays []relayGroup) []notifyqtype.Problem {
 	}
 
 	if hasApplications && slices.ContainsFunc(relays, func(g relayGroup) bool { return g.hasEndpoint }) {
-		problem.Do += ` By default, WEBHOOK_URL does not take your application's events. If they belong there and not in` +
-			` a broker, set WEBHOOK_TOPICS to "*".`
+		problem.Do += ` By default, a webhook does not take your application's events. If they belong there and not in` +
+			` a broker, set WEBHOOK_TOPICS or RelayConfig.Topics to "*".`
 	}
 	if hasRequests {
 		problem.Do += ` Forwarded notifications match "@forward" but not "*", and must reach a forward.Receiver.` +

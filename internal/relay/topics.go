@@ -145,7 +145,7 @@ func (q *topicQueue) advance(shares []store.DueTopic, events []*Event, outOfByte
 
 // claimsByTopic reports whether the next claim must choose its topics. Otherwise, one scan of all due events is cheaper.
 func (c *claimer) claimsByTopic(now time.Time) bool {
-	return c.relay.failing.exist(now) || !c.relay.cfg.Topics.IsZero() || c.besideRequests || c.relay.inFlight.awaitsProbe()
+	return c.relay.failing.exist(now) || !c.relay.cfg.Topics.TakesAll() || c.besideRequests || c.relay.inFlight.awaitsProbe()
 }
 
 // watchForRequests finds out whether a claim was slow because it passed over forwarded requests. Claims by topic skip them.

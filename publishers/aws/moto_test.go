@@ -176,7 +176,7 @@ func TestSystemFIFOLedgerIsExactDespiteLostAcknowledgements(t *testing.T) {
 
 		o := newOutbox(t)
 		o.write(events...)
-		relay, stop := o.relay(notifyq.RelayConfig{Publisher: p, Retry: shortBackoff, Timeout: patience})
+		relay, stop := o.relay(notifyq.RelayConfig{Publisher: p, Topics: "*", Retry: shortBackoff, Timeout: patience})
 		o.await(len(events), `published_at is not null`)
 		stop()
 		require.GreaterOrEqual(t, relay.Stats().Failed, int64(len(events)/5))

@@ -139,7 +139,7 @@ func TestSystemParkedEventHasItsReasonAndCanBeRedriven(t *testing.T) {
 	events[2].Body = []byte("\x96\xff")
 	o.write(events...)
 
-	o.relay(notifyq.RelayConfig{Publisher: p})
+	o.relay(notifyq.RelayConfig{Publisher: p, Topics: "*"})
 	o.await(1, `parked_at is not null and last_error like '%too large%MaximumMessageSize%'`)
 	o.await(1, `parked_at is not null and last_error like '%body=base64%'`)
 	require.Empty(t, server.Messages())
@@ -176,7 +176,7 @@ func TestSystemThrottledQueueDoesNotStallAnother(t *testing.T) {
 	other.Topic = "cart.filled"
 	o.write(other)
 
-	o.relay(notifyq.RelayConfig{Publisher: p, Concurrency: 10, Retry: shortBackoff})
+	o.relay(notifyq.RelayConfig{Publisher: p, Topics: "*", Concurrency: 10, Retry: shortBackoff})
 	o.await(1, `published_at is not null`)
 
 	server.Use(nil)
@@ -187,7 +187,7 @@ func TestSystemThrottledQueueDoesNotStallAnother(t *testing.T) {
 func TestSystemDefaultRelaySendsOneTopicConcurrently(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	for _, topics := range []string{"", "@application"} { // the defaults of a relay and of notifyq-worker
+	for _, topics := range []string{"*", "@application"} { // a relay claims by due time, and by topic
 		server := awstest.Start(t, "events")
 		server.Use(holdUntil(400))
 		p, _ := connect(t, server.URL("sqs", "events"))
@@ -203,7 +203,7 @@ func TestSystemDefaultRelaySendsOneTopicConcurrently(t *testing.T) {
 //
 //	go test -run '^$' -bench Relay -benchtime 50000x ./publishers/aws
 func BenchmarkRelay(b *testing.B) {
-	for name, topics := range map[string]string{"library": "", "worker": "@application"} {
+	for name, topics := range map[string]string{"library": "*", "worker": "@application"} {
 		b.Run(name, func(b *testing.B) {
 			server := awstest.Start(b, "events")
 			server.Use(func(w http.ResponseWriter, r *http.Request, next http.Handler) {

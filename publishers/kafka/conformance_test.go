@@ -143,6 +143,7 @@ func TestSystemMissingAndForbiddenTopicsDoNotDelayOthers(t *testing.T) {
 
 	relay, err := notifyq.NewRelay(db.Pool, notifyq.RelayConfig{
 		Publisher:   connect(t, cluster.URL()),
+		Topics:      "*",
 		Schema:      db.Schema,
 		Logger:      log,
 		Concurrency: 8,

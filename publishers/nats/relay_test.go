@@ -47,7 +47,7 @@ func TestSystemFailingSubjectsDoNotPauseTheRelay(t *testing.T) {
 
 	write("test.denied")
 	write("elsewhere")
-	relay, err := notifyq.NewRelay(db.Pool, notifyq.RelayConfig{Publisher: p, Schema: db.Schema, Logger: discard(), Concurrency: 8})
+	relay, err := notifyq.NewRelay(db.Pool, notifyq.RelayConfig{Publisher: p, Topics: "*", Schema: db.Schema, Logger: discard(), Concurrency: 8})
 	require.NoError(t, err)
 
 	ctx, cancel := context.WithCancel(t.Context())

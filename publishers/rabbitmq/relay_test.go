@@ -35,6 +35,7 @@ func newOutbox(t *testing.T, url string, timeout time.Duration) *outbox {
 	p, _ := connect(t, url)
 	relay, err := notifyq.NewRelay(db.Pool, notifyq.RelayConfig{
 		Publisher:       p,
+		Topics:          "*",
 		Client:          client,
 		Logger:          slog.New(slog.DiscardHandler),
 		Timeout:         timeout,

@@ -5,6 +5,8 @@
 //		Secrets: []string{os.Getenv("WEBHOOK_SECRET")}, // whsec_…
 //	})
 //
+// By default, its relay takes only notifyq's own events. To send your application's events too, set notifyq.RelayConfig.Topics.
+//
 // # Requests
 //
 // Each attempt is one POST of the event's Body, byte for byte. The headers are:

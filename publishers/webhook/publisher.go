@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/registration"
+	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/wire/signature"
 	"github.com/notifyq/notifyq/internal/wire/webhookhttp"
 )
@@ -29,7 +30,11 @@ type Publisher struct {
 	transport   *http.Transport
 	inFlight    atomic.Int64 // requests
 	settings
+	defaultTopics
 }
+
+// defaultTopics leaves the application's events to a broker's relay, which may not be running now.
+type defaultTopics = topics.OwnByDefault
 
 // settings holds what the health report compares between processes.
 type settings = registration.Slot

@@ -47,7 +47,7 @@ func exposition(t *testing.T) (text string) {
 	collector, err := metrics.New(metrics.Config{Client: client, Pool: db.Pool, Binary: "notifyq-api"})
 	require.NoError(t, err)
 	worker, err := notifyq.NewWorker(db.Pool, notifyq.WorkerConfig{
-		Schema: db.Schema, Logger: logger, Publisher: &notifyqtest.Publisher{},
+		Schema: db.Schema, Logger: logger, Publisher: &notifyqtest.Publisher{}, Relay: notifyq.RelayConfig{Topics: "*"},
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
 			notifyq.ChannelEmail: {Provider: collector.InstrumentProvider(notifyq.ChannelEmail, &notifyqtest.Provider{})},
 		},

@@ -136,7 +136,7 @@ type Relay struct {
 	Publisher string `json:"publisher"`        // its Go type
 	Purges    bool   `json:"purges,omitempty"` // it runs tenants' purges
 
-	// DefaultTopics is set if Topics is the default of WEBHOOK_TOPICS.
+	// DefaultTopics is set if Topics is a webhook's default, which nobody chose.
 	DefaultTopics bool `json:"defaultTopics,omitempty"`
 }
 

@@ -19,6 +19,19 @@ const (
 	Forward     = "@forward"
 )
 
+// OwnByDefault is embedded by a publisher whose relay takes Own unless it is given topics.
+type OwnByDefault struct{}
+
+func (OwnByDefault) takesOwnByDefault() {}
+
+// DefaultFor returns the default topics of a publisher's relay. It returns "" if the publisher has none.
+func DefaultFor(publisher any) string {
+	if _, ok := publisher.(interface{ takesOwnByDefault() }); ok {
+		return Own
+	}
+	return ""
+}
+
 // ForwardPrefix starts the topics of package forward's requests.
 const ForwardPrefix = "notifyq.forward."
 
@@ -118,6 +131,11 @@ func checkPattern(pattern string) error {
 
 // IsZero reports whether the filter was parsed from an empty text.
 func (f Filter) IsZero() bool { return len(f.rules) == 0 }
+
+// TakesAll reports whether the filter is empty or a lone *. Both take every topic except forwarded requests.
+func (f Filter) TakesAll() bool {
+	return f.IsZero() || slices.Equal(f.rules, []rule{{pattern: "*"}})
+}
 
 // Takes reports whether the filter selects topic. The last pattern that matches decides.
 func (f Filter) Takes(topic Topic) bool {

@@ -155,3 +155,12 @@ func TestMixedFiltersTakeRequestsAndOtherTopics(t *testing.T) {
 		require.Equal(t, mixed, filter.IsMixed(), text)
 	}
 }
+
+func TestLoneWildcardTakesAll(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]bool{"": true, " * ": true, "*,-order.*": false, "*,@forward": false, Own: false} {
+		filter, err := Parse(text)
+		require.NoError(t, err)
+		require.Equal(t, want, filter.TakesAll(), "%q", text)
+	}
+}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -144,7 +145,7 @@ func drainOutbox(ctx context.Context, t task) (figures, error) {
 
 	relay, err := notifyq.NewRelay(q.pool, notifyq.RelayConfig{
 		Publisher: publisher,
-		Topics:    t.Topics,
+		Topics:    cmp.Or(t.Topics, "*"),
 		Logger:    slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
 	if err != nil {

@@ -138,7 +138,7 @@ func (r *replica) startRelay(ctx context.Context) error {
 		return nil
 	}
 
-	relay, err := notifyq.NewRelay(r.pool, notifyq.RelayConfig{Publisher: notifyq.PublisherFunc(publish)})
+	relay, err := notifyq.NewRelay(r.pool, notifyq.RelayConfig{Publisher: notifyq.PublisherFunc(publish), Topics: "*"})
 	if err != nil {
 		return err
 	}

@@ -90,6 +90,7 @@ func begin(ctx context.Context, pool *pgxpool.Pool, schema string, orders int) (
 		Client:      client,
 		Logger:      silent,
 		Publisher:   endpoints{},
+		Topics:      "*",
 		MaxAttempts: 2,
 		Retry:       notifyq.RetryPolicy{BaseDelay: 10 * time.Millisecond, MaxDelay: 20 * time.Millisecond},
 	})

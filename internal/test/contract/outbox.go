@@ -184,6 +184,7 @@ func (o *outbox) startRelay(change ...func(*notifyq.RelayConfig)) *relay {
 	r := &relay{t: o.t}
 	cfg := notifyq.RelayConfig{
 		Publisher:       o.spy.asPublisher(),
+		Topics:          "*",
 		Schema:          o.db.Schema,
 		Logger:          slog.New(slog.NewTextHandler(r, nil)),
 		PollOnly:        true,

@@ -16,7 +16,6 @@ func _(workerConfig *notifyq.WorkerConfig) {
 		Secrets: []string{os.Getenv("WEBHOOK_SECRET")},
 	})
 	workerConfig.Publisher = publisher
-	workerConfig.Relay.Topics = "@notifyq" // leaves your own events to a broker
 	check(err)
 }
 

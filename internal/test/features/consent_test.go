@@ -53,6 +53,7 @@ func TestBounceIsPublishedAndBlocksItsAddressUntilRemoved(t *testing.T) {
 	f.client = f.newClient(notifyq.ClientConfig{ReportEvents: true})
 	cfg := f.workerConfig()
 	cfg.Publisher = f.publisher
+	cfg.Relay.Topics = "*"
 	f.startWorker(cfg)
 	job := f.send(email(ann, "bounces"))
 

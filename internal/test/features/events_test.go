@@ -54,6 +54,7 @@ func TestPublisherLearnsHowJobsAndRequestsEnded(t *testing.T) {
 	f.failFor(bob, errRefused)
 	cfg := f.workerConfig()
 	cfg.Publisher = f.publisher
+	cfg.Relay.Topics = "*"
 	cfg.RequestEvents = true
 	f.startWorker(cfg)
 

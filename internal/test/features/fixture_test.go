@@ -132,7 +132,7 @@ func (f *fixture) startWorker(cfg notifyq.WorkerConfig) runningWorker {
 }
 
 func (f *fixture) relayConfig(publisher notifyq.Publisher) notifyq.RelayConfig {
-	return notifyq.RelayConfig{
+	cfg := notifyq.RelayConfig{
 		Publisher:       publisher,
 		Client:          f.client,
 		Logger:          f.logger,
@@ -141,6 +141,10 @@ func (f *fixture) relayConfig(publisher notifyq.Publisher) notifyq.RelayConfig {
 		ShutdownTimeout: patience,
 		Retry:           retryNow,
 	}
+	if publisher != nil { // a forward.Receiver sets both
+		cfg.Topics = "*"
+	}
+	return cfg
 }
 
 func (f *fixture) startRelay(cfg notifyq.RelayConfig) (stop func()) {

@@ -146,6 +146,7 @@ func TestReplayedRefusalBlocksNoLoginCode(t *testing.T) {
 	start := f.failFor(annPhone, notifyq.Suppress(errors.New("STOP"), notifyq.SuppressionStop))
 	cfg := f.workerConfig()
 	cfg.Publisher = f.publisher
+	cfg.Relay.Topics = "*"
 	f.startWorker(cfg)
 	f.await(f.schedule(sms(annPhone, "refused")), notifyq.StatusFailed)
 	event := f.awaitEvents(notifyq.TopicSuppressionAdded, 1)[0]

@@ -188,6 +188,7 @@ func TestEventOfAPossibleComplaintIsNoRefusalForAReplay(t *testing.T) {
 	f.failFor(ann, notifyq.Suppress(mayBeOptOut{errors.New("inactive")}, notifyq.SuppressionBounce))
 	cfg := f.workerConfig()
 	cfg.Publisher = f.publisher
+	cfg.Relay.Topics = "*"
 	f.startWorker(cfg)
 	f.schedule(email(ann, "inactive"))
 

@@ -61,6 +61,7 @@ func TestApplicationsWithoutPgxCanScheduleAndPublish(t *testing.T) {
 
 	cfg := f.workerConfig()
 	cfg.Publisher = f.publisher
+	cfg.Relay.Topics = "*"
 	f.startWorker(cfg)
 	f.await(fromGo.ID, notifyq.StatusSent)
 	f.await(fromSQL, notifyq.StatusSent)

@@ -155,6 +155,7 @@ func openApp(ctx context.Context, pool *pgxpool.Pool) (*users.App, error) {
 		Worker: notifyq.WorkerConfig{
 			Providers:      map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: notifyq.ProviderFunc(deliver)}},
 			Publisher:      notifyq.PublisherFunc(func(context.Context, notifyq.Event) error { return nil }),
+			Relay:          notifyq.RelayConfig{Topics: "*"},
 			Retention:      retention,
 			EventRetention: retention,
 			AuditRetention: retention,

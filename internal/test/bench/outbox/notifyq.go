@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -92,7 +93,7 @@ func (r notifyqRelay) relay(ctx context.Context, pool *pgxpool.Pool, broker *nat
 		return nil
 	}
 
-	relay, err := notifyq.NewRelay(pool, notifyq.RelayConfig{Publisher: notifyq.PublisherFunc(send), Topics: r.topics, Logger: quiet})
+	relay, err := notifyq.NewRelay(pool, notifyq.RelayConfig{Publisher: notifyq.PublisherFunc(send), Topics: cmp.Or(r.topics, "*"), Logger: quiet})
 	if err != nil {
 		return err
 	}

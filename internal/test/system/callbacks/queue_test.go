@@ -250,6 +250,7 @@ func workerCases() cases {
 
 			cfg := f.workerConfig(notifyq.ProviderConfig{})
 			cfg.Publisher = publisher
+			cfg.Relay.Topics = "*"
 			f.send(cfg, sms())
 		},
 		"notifyq.RelayConfig.Publisher": func(f *fixture) {
@@ -259,7 +260,7 @@ func workerCases() cases {
 
 			var publisher notifyq.PublisherFunc
 			crashOnce(f, &publisher)
-			relay, err := notifyq.NewRelay(f.db.Pool, notifyq.RelayConfig{Schema: f.db.Schema, Publisher: publisher, Retry: cfg.Retry})
+			relay, err := notifyq.NewRelay(f.db.Pool, notifyq.RelayConfig{Schema: f.db.Schema, Publisher: publisher, Topics: "*", Retry: cfg.Retry})
 			require.NoError(f, err)
 
 			f.start(relay.Run)

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -177,6 +178,7 @@ func relayTo(ctx context.Context, log *slog.Logger, publisher notifyq.Publisher)
 
 	cfg := relayConfig(log)
 	cfg.Publisher = publisher
+	cfg.Topics = cmp.Or(cfg.Topics, "*")
 	relay, err := notifyq.NewRelay(pool, cfg)
 	if err != nil {
 		return err

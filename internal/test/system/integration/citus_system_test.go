@@ -150,6 +150,7 @@ func (s *citusShard) start() (stop func()) {
 	cfg.Retention = time.Hour
 	cfg.EventRetention = time.Hour
 	cfg.Publisher = acknowledging()
+	cfg.Relay.Topics = "*"
 	cfg.TenantWebhooks = new(s.cfg)
 	cfg.TenantWebhooks.Relay.PollInterval = cfg.PollInterval
 	local := s.bundle.start(cfg)

@@ -39,7 +39,7 @@ func TestWorkersTolerateAnHourOfClockSkew(t *testing.T) {
 			cfg.Providers["SMS"] = notifyq.ProviderConfig{Provider: c}
 			cfg.RateLimits = []notifyq.RateLimit{{Max: 100, Window: time.Minute}}
 			cfg.Publisher = p
-			cfg.Relay = notifyq.RelayConfig{PollInterval: 20 * time.Millisecond}
+			cfg.Relay = notifyq.RelayConfig{Topics: "*", PollInterval: 20 * time.Millisecond}
 			b.start(cfg)
 			b.start(cfg)
 			soon := func(n *notifyq.Notification) { n.ExpiresAt = now().Add(10 * time.Minute) }
@@ -61,6 +61,7 @@ func TestLastPollIsDatedByTheMonotonicClock(t *testing.T) {
 	b := newBundle(t)
 	cfg := b.config(accepting())
 	cfg.Publisher = acknowledging()
+	cfg.Relay.Topics = "*"
 	worker, err := notifyq.NewWorker(b.Pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	b.startRun(worker.Run)

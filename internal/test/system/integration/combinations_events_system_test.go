@@ -42,6 +42,7 @@ func TestSystemCallerLearnsTheOutcomeOfItsKey(t *testing.T) {
 	}, func(t *testing.T, s *stage, c situation) {
 		ids, events := c.schedule(s), &notifyqtest.Publisher{}
 		s.cfg.RequestEvents, s.cfg.Publisher = true, events
+		s.cfg.Relay.Topics = "*"
 		s.startWorker()
 		require.Eventually(t, func() bool { return len(events.Of("request.finished")) >= len(ids) }, patience, poll, "an event for each key")
 

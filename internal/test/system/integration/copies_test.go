@@ -399,7 +399,10 @@ func TestCopyHoldsTenantsWebhooksButNoOutboxEvent(t *testing.T) {
 			h.becomeCopy()
 
 			publisher := &notifyqtest.Publisher{}
-			h.worker(func(cfg *notifyq.WorkerConfig) { cfg.Publisher = publisher })
+			h.worker(func(cfg *notifyq.WorkerConfig) {
+				cfg.Publisher = publisher
+				cfg.Relay.Topics = "*"
+			})
 			h.awaitRowCount("@webhook_deliveries where next_attempt_at = 'infinity' and failure_count = 0", copied)
 			require.Zero(t, h.awaitLog(notifyq.WebhookPending, copied)[0].NextAttemptAt)
 			h.awaitRowCount("@outbox_events where published_at is not null", 2)

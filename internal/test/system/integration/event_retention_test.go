@@ -96,6 +96,7 @@ func TestWorkerWithARelayRemovesOnlyEventsThatWerePublishedLongAgo(t *testing.T)
 	h := b.eventHistory()
 	cfg := b.config(accepting())
 	cfg.Publisher, cfg.EventRetention = acknowledging(), retention
+	cfg.Relay.Topics = "*"
 	b.start(cfg)
 	b.awaitOnlyOldEventsGone(h)
 }

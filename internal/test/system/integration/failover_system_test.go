@@ -72,6 +72,7 @@ func TestSystemFailoverLosesNoJob(t *testing.T) {
 			c := accepting()
 			cfg := b.config(c)
 			cfg.Publisher = acknowledging()
+			cfg.Relay.Topics = "*"
 			b.start(cfg)
 			stop := b.scheduleAllTheTime()
 			require.Eventually(t, func() bool { return b.count(`@notification_outcomes`) >= 20 }, patience, poll)

@@ -100,7 +100,7 @@ func TestOnlyARelayThatNamesRequestsTakesThem(t *testing.T) {
 	ids := b.publishAll([]notifyq.Event{request, lookalike})
 
 	others := acknowledging()
-	for _, topics := range []string{"", "*,@notifyq,@application,notifyq.*,notifyq.forward.south.*"} {
+	for _, topics := range []string{"*", "*,@notifyq,@application,notifyq.*,notifyq.forward.south.*"} {
 		r := b.relay(others, taking(topics))
 		b.awaitPublished(ids[1], b.publish(1)[0])
 		b.awaitRegistered(1)
@@ -184,7 +184,11 @@ func TestPurgeDeletesWaitingAndParkedRequests(t *testing.T) {
 	b.exec(`update @tenant_purges set started_at = started_at - interval '1 minute'`)
 
 	webhook := acknowledging()
-	require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, dbtest.WithMargins(notifyq.WorkerConfig{Schema: b.Schema, Publisher: webhook})))
+	require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
+		Schema:    b.Schema,
+		Publisher: webhook,
+		Relay:     notifyq.RelayConfig{Topics: "*"},
+	})))
 	require.Zero(t, b.count("@outbox_events where tenant = 'acme'"))
 	require.Equal(t, 1, b.count("@outbox_events where tenant = 'other'"))
 	require.Empty(t, webhook.sent(ids[2]))
@@ -333,7 +337,11 @@ func TestReplayedRequestCreatesNoSecondJob(t *testing.T) {
 	requireRequestRefused(t, b.storeRequests(b.requestOfAge(0, tenantJob("acme", "b")))[0], "purged")
 
 	b.exec(`update @tenant_purges set started_at = started_at - interval '1 minute'`)
-	require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, dbtest.WithMargins(notifyq.WorkerConfig{Schema: b.Schema, Publisher: acknowledging()})))
+	require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, dbtest.WithMargins(notifyq.WorkerConfig{
+		Schema:    b.Schema,
+		Publisher: acknowledging(),
+		Relay:     notifyq.RelayConfig{Topics: "*"},
+	})))
 	require.Zero(t, b.count("@notifications"))
 	requireRequestRefused(t, b.storeRequests(request)[0], "last purge")
 	require.NoError(t, b.storeRequests(b.requestOfAge(0, tenantJob("acme", "c")))[0])

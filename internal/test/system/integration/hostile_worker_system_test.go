@@ -19,6 +19,7 @@ func TestSystemWorkerSurvivesReadOnlyPeriod(t *testing.T) {
 	c, results := held()
 	cfg := b.config(c)
 	cfg.Concurrency, cfg.Publisher = 10, acknowledging()
+	cfg.Relay.Topics = "*"
 	ids := b.scheduleMany(30)
 	b.start(cfg)
 	for range cfg.Concurrency {

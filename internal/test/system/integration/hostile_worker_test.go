@@ -18,6 +18,7 @@ func TestShortRoleTimeoutsDoNotStallWorkers(t *testing.T) {
 	cfg.Concurrency = 50
 	cfg.BatchSize = 1000
 	cfg.Publisher = acknowledging()
+	cfg.Relay.Topics = "*"
 	cfg.RateLimits = []notifyq.RateLimit{{Max: 10_000, Window: time.Hour}}
 	// Claiming all jobs takes nearly half a second on any machine.
 	b.exec(`create function @slow() returns trigger language plpgsql as $$begin perform pg_sleep(0.002); return new; end$$`)

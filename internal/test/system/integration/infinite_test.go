@@ -274,6 +274,7 @@ func TestOutOfRangeTimestampBlocksNoOtherRow(t *testing.T) {
 	others, events := b.scheduleMany(20), b.publish(20)
 	cfg := b.config(accepting())
 	cfg.Publisher = acknowledging()
+	cfg.Relay.Topics = "*"
 	cfg.RateLimits = []notifyq.RateLimit{{Max: 1000, Window: time.Hour}}
 	cfg.Retention, cfg.EventRetention = 24*time.Hour, 24*time.Hour
 	b.start(cfg)

@@ -179,7 +179,10 @@ func TestListenerOfAWorkerServesItsRelayToo(t *testing.T) {
 	b := newBundle(t)
 	there := b.elsewhere()
 	p := acknowledging()
-	worker := b.listening(accepting(), func(cfg *notifyq.WorkerConfig) { cfg.Publisher, cfg.Relay.PollInterval = p, time.Hour })
+	worker := b.listening(accepting(), func(cfg *notifyq.WorkerConfig) {
+		cfg.Publisher, cfg.Relay.PollInterval = p, time.Hour
+		cfg.Relay.Topics = "*"
+	})
 	require.True(t, worker.Stats().Relay.Listening)
 	b.logs.await(t, "relay.started")
 	for range 3 {
@@ -439,6 +442,7 @@ func TestPollOnlyOpensNoConnectionToListenOn(t *testing.T) {
 	cfg.Client = nil
 	cfg.PollOnly = true
 	cfg.Publisher = acknowledging()
+	cfg.Relay.Topics = "*"
 	worker, err := notifyq.NewWorker(here.Pool, dbtest.WithMargins(cfg))
 	require.NoError(t, err)
 	b.startRun(worker.Run)

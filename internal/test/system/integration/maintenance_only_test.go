@@ -37,6 +37,7 @@ func (b *bundle) outboxOnly() notifyq.WorkerConfig {
 	cfg := b.config(nil)
 	cfg.Providers = nil
 	cfg.Publisher = acknowledging()
+	cfg.Relay.Topics = "*"
 	return cfg
 }
 
@@ -97,7 +98,10 @@ func TestForgottenProviderIsAnErrorDespiteAPublisher(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	for field, edit := range map[string]func(*notifyq.WorkerConfig){
-		"Publisher":     func(c *notifyq.WorkerConfig) { c.Publisher = nil },
+		"Publisher": func(c *notifyq.WorkerConfig) {
+			c.Publisher = nil
+			c.Relay.Topics = ""
+		},
 		"Retention":     func(c *notifyq.WorkerConfig) { c.Retention = time.Hour },
 		"RequestEvents": func(c *notifyq.WorkerConfig) { c.RequestEvents = true },
 		"RateLimits":    func(c *notifyq.WorkerConfig) { c.RateLimits = []notifyq.RateLimit{{Max: 1, Window: time.Hour}} },

@@ -83,6 +83,7 @@ func (b *bundle) liveThroughEverything(pool *pgxpool.Pool) {
 	}))
 	cfg.RateLimits = []notifyq.RateLimit{{Max: 1000, Window: time.Hour}}
 	cfg.Publisher = acknowledging()
+	cfg.Relay.Topics = "*"
 	// Each statement may be planned, or even compiled, anew here.
 	cfg.PollInterval, cfg.RecoveryInterval = 200*time.Millisecond, time.Minute
 	w := b.through(pool).start(cfg)

@@ -21,7 +21,8 @@ func byTopic(p *post) hub {
 // fails the test.
 func defaults(cfg *notifyq.RelayConfig) {
 	*cfg = notifyq.RelayConfig{
-		Publisher: cfg.Publisher, Schema: cfg.Schema, Client: cfg.Client, Logger: cfg.Logger, Timeout: time.Hour, ShutdownTimeout: time.Millisecond,
+		Publisher: cfg.Publisher, Topics: cfg.Topics, Schema: cfg.Schema, Client: cfg.Client, Logger: cfg.Logger,
+		Timeout: time.Hour, ShutdownTimeout: time.Millisecond,
 	}
 }
 

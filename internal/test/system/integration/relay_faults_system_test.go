@@ -30,7 +30,7 @@ func TestSystemRelayProcess(t *testing.T) {
 	}
 	pool := openPool(t, os.Getenv("NOTIFYQ_TEST_RELAY_DATABASE"))
 	r, err := notifyq.NewRelay(pool, dbtest.WithMargins(notifyq.RelayConfig{
-		Publisher: poster(receiver), Schema: os.Getenv("NOTIFYQ_TEST_RELAY_SCHEMA"), Logger: slog.New(slog.DiscardHandler),
+		Publisher: poster(receiver), Topics: "*", Schema: os.Getenv("NOTIFYQ_TEST_RELAY_SCHEMA"), Logger: slog.New(slog.DiscardHandler),
 		Timeout: 400 * time.Millisecond, Lease: time.Second, PollInterval: 20 * time.Millisecond, Concurrency: 50,
 		Retry: notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: time.Millisecond},
 	}))

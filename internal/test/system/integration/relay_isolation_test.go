@@ -100,7 +100,7 @@ func TestEndpointIsNotDisabledByRetriesOfPoisonEvents(t *testing.T) {
 
 func TestBacklogThatBeginsToHangDelaysNoOtherTopic(t *testing.T) {
 	t.Parallel()
-	for _, topics := range []string{"", "@application"} {
+	for _, topics := range []string{"*", "@application"} {
 		b := newBundle(t)
 		b.backlog(600, "silent")
 

@@ -56,6 +56,7 @@ func TestRelayPeersShareWakeUps(t *testing.T) {
 		replica = b.countingRelayClaims(&count)
 		replica.listening(accepting(), func(cfg *notifyq.WorkerConfig) {
 			cfg.Publisher = p
+			cfg.Relay.Topics = "*"
 			cfg.Relay.PollInterval = time.Hour
 		})
 	}

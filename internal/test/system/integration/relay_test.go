@@ -372,6 +372,7 @@ func TestWorkerWithAPublisherPublishesJobOutcomes(t *testing.T) {
 		return nil
 	}))
 	cfg.Publisher = p
+	cfg.Relay.Topics = "*"
 	cfg.PollOnly = true
 	cfg.Relay.PollInterval = time.Hour // woken by the worker
 	b.start(cfg)
@@ -415,7 +416,7 @@ func TestRelayConfigIsChecked(t *testing.T) {
 	}
 	_, err := notifyq.NewRelay(nil, b.relayConfig(acknowledging()))
 	requireInvalid(t, err, "pool")
-	_, err = notifyq.NewRelay(b.Pool, notifyq.RelayConfig{Publisher: acknowledging()})
+	_, err = notifyq.NewRelay(b.Pool, notifyq.RelayConfig{Publisher: acknowledging(), Topics: "*"})
 	require.NoError(t, err, "everything else has a default")
 
 	cfg := b.config(accepting())
@@ -423,6 +424,7 @@ func TestRelayConfigIsChecked(t *testing.T) {
 	_, err = notifyq.NewWorker(b.Pool, cfg)
 	requireInvalid(t, err, "Relay")
 	cfg.Publisher, cfg.Relay.Schema = acknowledging(), "x"
+	cfg.Relay.Topics = "*"
 	_, err = notifyq.NewWorker(b.Pool, cfg)
 	requireInvalid(t, err, "Relay")
 }

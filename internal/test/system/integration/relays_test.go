@@ -118,6 +118,9 @@ func (b *bundle) relayConfig(p notifyq.Publisher) notifyq.RelayConfig {
 		ShutdownTimeout: patience, SampleInterval: 500 * time.Millisecond,
 		Retry: notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: 2 * time.Millisecond},
 	}
+	if p != nil { // a forward.Receiver sets both
+		cfg.Topics = "*"
+	}
 	testmode.Set(&cfg, testmode.Options{EndpointSync: 500 * time.Millisecond})
 	return cfg
 }

@@ -212,6 +212,7 @@ func TestRequestEventReachesThePublisherWithoutAPoll(t *testing.T) {
 	})
 	cfg := b.requestConfig()
 	cfg.Publisher = publisher
+	cfg.Relay.Topics = "*"
 	cfg.PollInterval = time.Hour
 	cfg.Relay.PollInterval = time.Hour
 	cfg.PollOnly = true

@@ -199,7 +199,10 @@ func TestTenantWebhooksAndTheOperatorsEndpointAreIndependent(t *testing.T) {
 	h.create("acme", "hang")
 	operator, responses := heldBack()
 	h.cfg.Relay.Concurrency, h.cfg.Relay.ShutdownTimeout = 8, time.Millisecond
-	w := h.worker(func(c *notifyq.WorkerConfig) { c.Publisher = operator })
+	w := h.worker(func(c *notifyq.WorkerConfig) {
+		c.Publisher = operator
+		c.Relay.Topics = "*"
+	})
 	h.scheduleMany(20, func(n *notifyq.Notification) { n.Tenant = "acme" })
 	h.awaitLog(notifyq.WebhookPublished, 20)
 	respondAll(t, responses, 20, nil)

@@ -287,6 +287,7 @@ func TestApplicationLearnsOfAnEndpointThatWasDisabledWhileItsRelayWasDown(t *tes
 	h.worker(func(c *notifyq.WorkerConfig) {
 		c.TenantWebhooks = nil
 		c.Publisher = publisher
+		c.Relay.Topics = "*"
 	})
 	require.Eventually(t, func() bool { return len(publisher.Of(notifyq.TopicEndpointDisabled)) == 1 }, patience, poll)
 }

@@ -201,10 +201,13 @@ func TestWorkerOpensNoMoreConnectionsThanPromised(t *testing.T) {
 		promised int
 		edit     func(cfg *notifyq.WorkerConfig)
 	}{
-		"alone":            {3, func(*notifyq.WorkerConfig) {}},
-		"with a publisher": {5, func(cfg *notifyq.WorkerConfig) { cfg.Publisher = acknowledging() }},
-		"with a limit":     {4, func(cfg *notifyq.WorkerConfig) { cfg.RateLimits = []notifyq.RateLimit{{Max: 1000, Window: time.Hour}} }},
-		"that only polls":  {2, func(cfg *notifyq.WorkerConfig) { cfg.PollOnly = true }},
+		"alone": {3, func(*notifyq.WorkerConfig) {}},
+		"with a publisher": {5, func(cfg *notifyq.WorkerConfig) {
+			cfg.Publisher = acknowledging()
+			cfg.Relay.Topics = "*"
+		}},
+		"with a limit":    {4, func(cfg *notifyq.WorkerConfig) { cfg.RateLimits = []notifyq.RateLimit{{Max: 1000, Window: time.Hour}} }},
+		"that only polls": {2, func(cfg *notifyq.WorkerConfig) { cfg.PollOnly = true }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -531,6 +534,7 @@ func TestEveryStatementOfAWorkerHasADeadline(t *testing.T) {
 	pool := b.newPool(func(cfg *pgxpool.Config) { cfg.ConnConfig.Tracer = tracer })
 	cfg := b.config(accepting())
 	cfg.Publisher = acknowledging()
+	cfg.Relay.Topics = "*"
 	cfg.Retention = time.Hour
 	cfg.RateLimits = []notifyq.RateLimit{{Max: 5, Window: time.Hour}}
 	worker, err := notifyq.NewWorker(pool, dbtest.WithMargins(cfg))
