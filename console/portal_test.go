@@ -171,7 +171,7 @@ func TestPortalKeepsAPatternThatItDoesNotOffer(t *testing.T) {
 	b, _ := openPortal(t, "invoice.paid", "@notifyq")
 	b.addMyCRM("invoice.paid")
 
-	for filter, box := range map[string]string{"{}": "*", "{invoice.*}": "invoice.*"} {
+	for filter, box := range map[string]string{"{}": "@notifyq", "{*}": "@notifyq", "{invoice.*}": "invoice.*"} {
 		b.exec(`update @tenant_endpoints set topics = $1`, filter)
 		page := b.get(portalCRM)
 		require.Contains(t, page, `value="`+box+`" checked`)

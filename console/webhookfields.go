@@ -23,7 +23,7 @@ func (req *request) webhookFields() formData {
 
 	ticked := splitTopics(strings.Join(fields.Values["Events"], ","))
 	shown := fields.Get(form.Was("Events"))
-	if fields.Has(form.Was("Events")) && sameTopics(ticked, orOwnTopics(splitTopics(shown))) {
+	if fields.Has(form.Was("Events")) && sameTopics(ticked, splitTopics(shown)) {
 		fields.Set("Events", shown)
 		return fields
 	}
@@ -133,17 +133,6 @@ func sameTopics(a, b []string) bool {
 	return slices.Equal(set(a), set(b))
 }
 
-// ownTopics is the pattern for all of notifyq's events.
-const ownTopics = "*"
-
-// orOwnTopics spells out what an empty filter selects.
-func orOwnTopics(filter []string) []string {
-	if len(filter) == 0 {
-		return []string{ownTopics}
-	}
-	return filter
-}
-
 // topicPicker is the template data for the portal's choice of topics.
 type topicPicker struct {
 	offer topics.Offer
@@ -165,17 +154,13 @@ func (req *request) newTopicPicker(f formData) topicPicker {
 	}
 
 	selected := splitTopics(f.Get("Events"))
-	if f.Has(form.Was("Events")) && f.Errors["Events"] == "" {
-		selected = orOwnTopics(selected)
-	}
-
 	application := p.offer.Application()
 	var groups []string
 	if len(application) > 0 {
 		groups = append(groups, topics.Application)
 	}
 	if p.offer.HasOwn() {
-		groups = append(groups, ownTopics)
+		groups = append(groups, topics.Own)
 	}
 	for _, group := range groups {
 		p.Groups = append(p.Groups, topicBox{Value: group, Checked: slices.Contains(selected, group)})
@@ -196,7 +181,7 @@ func (req *request) newTopicPicker(f formData) topicPicker {
 // Label returns the text for a topic or a pattern.
 func (p topicPicker) Label(pattern string) string {
 	switch {
-	case pattern == ownTopics:
+	case pattern == topics.Own:
 		return "All notification events"
 	case pattern == topics.Application && p.offer.HasOwn():
 		return "All application events"
@@ -209,7 +194,7 @@ func (p topicPicker) Label(pattern string) string {
 // Describe returns the text for an endpoint's filter.
 func (p topicPicker) Describe(filter []string) string {
 	var labels []string
-	for _, pattern := range orOwnTopics(filter) {
+	for _, pattern := range filter {
 		labels = append(labels, p.Label(pattern))
 	}
 	return strings.Join(labels, ", ")

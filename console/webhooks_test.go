@@ -121,13 +121,20 @@ func TestEndpointCanBeEditedAfterItsFilterIsNoLongerOffered(t *testing.T) {
 	}
 }
 
-func TestFormWarnsThatAnEmptyFilterOmitsTheApplicationsEvents(t *testing.T) {
+func TestEmptyFilterInTheFormSelectsEveryOfferedTopic(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	b := open(t, acmeViewer(true), "invoice.paid", "@notifyq")
+	b := open(t, acmeViewer(true), "request.approved", "@notifyq")
+	save := func(filter string) string {
+		return b.formWithButton(b.get("webhooks/crm"), "Save").submit("Events", filter)
+	}
 
-	const warning = "will not receive topics such as invoice.paid"
 	_, page := b.post("webhooks", url.Values{"Name": {"crm"}, "URL": {"https://example.test/a"}})
-	require.Contains(t, page, warning)
-	require.Contains(t, b.formWithButton(b.get("webhooks/crm"), "Save").submit("Events", "*"), warning)
+	require.NotContains(t, page, "will not receive")
+	require.Contains(t, b.get("webhooks/crm"), `value="@notifyq, @application"`)
+
+	b.exec(`update @tenant_endpoints set topics = '{*}'`)
+	require.Contains(t, save("@notifyq"), "Nothing was saved")
+	require.Contains(t, save("*"), `value="@notifyq, @application"`)
+	require.Contains(t, save("request.*"), "will not receive topics such as request.approved")
 }

@@ -191,3 +191,48 @@ func TestFailureKeepsTheReceiversWordsOutOfLastError(t *testing.T) {
 	w.queue(data)
 	requireLast(http.StatusGone, words)
 }
+
+func TestWildcardOrAbsentFilterGetsEveryOfferedTopic(t *testing.T) {
+	t.Parallel()
+	w := newWebhookWorld(t, notifyq.WebhookSettings{})
+
+	for name, filter := range map[string][]string{"absent": nil, "star": {"*"}} {
+		created, _, err := w.endpoints.Create(t.Context(), name, notifyq.WebhookSettings{URL: hookURL, Events: filter}, notifyq.Operation{})
+		require.NoError(t, err)
+		require.Equal(t, []string{"@notifyq", "@application"}, created.Events)
+	}
+
+	w.queue("{}")
+	require.Equal(t, []string{"absent {*,@application}", "crm {document.signed,notification.sent}", "star {*,@application}"}, w.subscribers())
+}
+
+func TestSavingAStoredWildcardAddsNoTopic(t *testing.T) {
+	t.Parallel()
+	w := newWebhookWorld(t, notifyq.WebhookSettings{})
+
+	for _, stored := range []string{"{*}", "{}"} {
+		w.exec(`update @tenant_endpoints set topics = '` + stored + `'`)
+		shown, err := w.endpoints.Get(t.Context(), "crm")
+		require.NoError(t, err)
+		require.Equal(t, []string{"@notifyq"}, shown.Events)
+
+		for _, settings := range []notifyq.WebhookSettings{{URL: hookURL + "/new"}, shown.WebhookSettings} {
+			saved, err := w.endpoints.Update(t.Context(), "crm", settings, notifyq.Operation{})
+			require.NoError(t, err)
+			require.Equal(t, shown.Events, saved.Events)
+		}
+
+		w.queue("{}")
+		require.Empty(t, w.subscribers())
+	}
+}
+
+// subscribers returns the names and stored filters of the endpoints that have a delivery.
+func (w *webhookWorld) subscribers() (all []string) {
+	w.t.Helper()
+	sql := `select array(select e.name || ' ' || e.topics::text from @tenant_endpoints e
+		where exists (select from @webhook_deliveries d where d.endpoint_id = e.id) order by 1)`
+	sql = strings.ReplaceAll(sql, "@", w.Schema+".")
+	require.NoError(w.t, w.Pool.QueryRow(w.t.Context(), sql).Scan(&all))
+	return all
+}

@@ -32,8 +32,11 @@ type WebhookSettings struct {
 	URL string
 
 	// Events lists up to 50 topics to send, such as "invoice.paid". A trailing "*" matches any suffix, but a pattern that matches
-	// one of notifyq's topics matches none of the application's. "@application" matches all of the application's topics.
-	// "*" and an empty list match all of notifyq's, and so does "@notifyq", which is stored as "*".
+	// one of notifyq's topics matches none of the application's. "@application" matches all of the application's topics, and
+	// "@notifyq" all of notifyq's.
+	//
+	// "*" and an empty list select every offered topic. They become "@notifyq", and also "@application" if the application offers
+	// topics. If it offers only its own, they are refused.
 	Events []string
 
 	// Secret is an existing signing secret, and only Create accepts it. It has at most 1,024 bytes of text, without control

@@ -71,6 +71,7 @@ func scanTenantEndpoint(row pgx.CollectableRow) (TenantEndpoint, error) {
 		&endpoint.HeaderNames,
 		&endpoint.Headers,
 	)
+	endpoint.Events = topics.Loaded(endpoint.Events)
 	return endpoint, err
 }
 
@@ -144,7 +145,7 @@ func (s *Store) InsertTenantEndpoint(ctx context.Context, q Querier, endpoint *T
 		endpoint.Name,
 		endpoint.URL,
 		endpoint.Target,
-		endpoint.Events,
+		topics.Stored(endpoint.Events),
 		endpoint.Secret,
 		string(endpoint.Body),
 		endpoint.HeaderNames,
@@ -165,7 +166,7 @@ func (s *Store) SaveTenantEndpoint(ctx context.Context, q Querier, endpoint *Ten
 		endpoint.ID,
 		endpoint.URL,
 		endpoint.Target,
-		endpoint.Events,
+		topics.Stored(endpoint.Events),
 		endpoint.Secret,
 		endpoint.PreviousSecret,
 		optionalTime(endpoint.PreviousUntil),

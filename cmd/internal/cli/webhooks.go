@@ -24,8 +24,8 @@ func webhooksCommand() command {
 			"reveal shows them to an operator, and records the access in the audit log.\n" +
 			"create with -secret-file keeps a receiver's existing secret. Repeating it changes nothing. It exits with 4 if the\n" +
 			"endpoint exists with other settings. A new URL needs -headers-file or -no-headers if the endpoint has headers.\n" +
-			"-events @application selects all of the application's topics. Without -events, or with *, a new endpoint gets all of\n" +
-			"notifyq's events and none of the application's. That is refused if the application offers only its own topics.",
+			"-events @application selects all of the application's topics, and @notifyq all of notifyq's. Without -events, or with *,\n" +
+			"a new endpoint gets every offered topic. That is refused if the application offers only its own topics.",
 		example: "notifyq webhooks create crm -tenant acme -to https://example.com/hooks -reason onboarding",
 		access:  "the scope operate or webhooks. reveal needs the scope reveal or operate",
 		prepare: func(flags *flag.FlagSet) runFunc {
@@ -195,7 +195,7 @@ func (e *webhookEndpoint) owner() string {
 }
 
 func (e *webhookEndpoint) topics() string {
-	if e.Events == nil || len(*e.Events) == 0 {
+	if e.Events == nil {
 		return "all of notifyq's"
 	}
 	return strings.Join(*e.Events, ", ")

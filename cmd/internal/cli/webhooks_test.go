@@ -70,15 +70,19 @@ func TestWebhooksListsAndResendsTheApplicationsEvents(t *testing.T) {
 	}
 }
 
-func TestWebhooksWarnsThatAWildcardOmitsTheApplicationsEvents(t *testing.T) {
+func TestWebhooksWildcardSelectsEveryOfferedTopic(t *testing.T) {
 	testlevel.Slow(t)
 	t.Parallel()
-	l := newLive(t, "invoice.paid", "@notifyq")
+	l := newLive(t, "request.approved", "@notifyq")
+	run := func(line string) string { return l.ok(t, strings.Fields("webhooks "+line+" -tenant acme")...) }
 
-	for _, line := range []string{"create crm -to https://example.test/a", "update crm -events *"} {
-		output := l.ok(t, strings.Fields("webhooks "+line+" -tenant acme -reason r")...)
-		require.Contains(t, output, "will not receive topics such as invoice.paid")
-	}
+	require.NotContains(t, run("create crm -to https://example.test/a -reason r"), "will not receive")
+	require.Contains(t, run("show crm"), "@notifyq, @application")
+
+	require.Contains(t, run("update crm -events request.* -reason r"), "will not receive topics such as request.approved")
+
+	run("update crm -events * -reason r")
+	require.Contains(t, run("show crm"), "@notifyq, @application")
 }
 
 func TestWebhooksImportsAnEndpointWithoutShowingItsSecrets(t *testing.T) {

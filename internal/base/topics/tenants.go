@@ -13,12 +13,15 @@ import (
 // A tenant's endpoint has a filter, which is a list of topics and patterns. Each pattern selects either notifyq's events or the
 // application's, never both:
 //
-//	notification.*   notifyq's, because it matches one of their topics; so do * and an empty filter
+//	notification.*   notifyq's, because it matches one of their topics
 //	invoice.*        the application's
+//	@notifyq         all of notifyq's
 //	@application     all of the application's
 //
 // An endpoint that subscribed to everything of notifyq's therefore gets nothing new when the application starts to send events.
 // The SQL function try_send_webhook applies the same rules.
+//
+// A caller's * or empty filter means every offered topic; see Offer.Expand. In the database, both mean @notifyq; see Stored.
 
 // ForTenants lists the topics that notifyq sends to tenants' endpoints. A new one would take the patterns that match it from the
 // application.
@@ -97,18 +100,44 @@ func (o Offer) CheckPattern(pattern string) error {
 	return errors.New("must match one of " + listNames(o.Names()))
 }
 
-// Stored returns a filter as it is stored. Own becomes *, which means the same.
-func Stored(filter []string) []string {
-	stored := slices.Clone(filter)
-	for i := range stored {
-		if stored[i] == Own {
-			stored[i] = "*"
-		}
+// Expand replaces a caller's * or empty filter with Own, and with Application if the application offers topics. It also keeps
+// an Application that the endpoint's current filter has, so that * never selects less.
+func (o Offer) Expand(filter, current []string) []string {
+	if len(filter) > 0 && !slices.Contains(filter, "*") {
+		return filter
 	}
-	return stored
+
+	expanded := Loaded(filter)
+	hasApplication := len(o.Application()) > 0 || slices.Contains(current, Application)
+	if hasApplication && !slices.Contains(expanded, Application) {
+		expanded = append(expanded, Application)
+	}
+	return expanded
 }
 
-// Missed returns the application's topics that a filter seems to select, but does not.
+// Stored returns a filter as the database has it, where * stands for Own.
+func Stored(filter []string) []string { return replace(filter, Own, "*") }
+
+// Loaded reverses Stored. An empty filter also means Own.
+func Loaded(stored []string) []string {
+	if len(stored) == 0 {
+		return []string{Own}
+	}
+	return replace(stored, "*", Own)
+}
+
+func replace(filter []string, from, to string) []string {
+	replaced := slices.Clone(filter)
+	for i := range replaced {
+		if replaced[i] == from {
+			replaced[i] = to
+		}
+	}
+	return replaced
+}
+
+// Missed returns the application's topics that an expanded filter seems to select, but does not. For example, request.*
+// misses request.approved, because it matches request.finished.
 func (o Offer) Missed(filter []string) []string {
 	if slices.Contains(filter, Application) {
 		return nil
@@ -119,17 +148,16 @@ func (o Offer) Missed(filter []string) []string {
 		matches := func(pattern string) bool { return matchesAny(pattern, []string{name}) }
 		selects := func(pattern string) bool { return matches(pattern) && !matchesAny(pattern, ForTenants()) }
 
-		seemsSelected := len(filter) == 0 || slices.ContainsFunc(filter, matches)
-		if seemsSelected && !slices.ContainsFunc(filter, selects) {
+		if slices.ContainsFunc(filter, matches) && !slices.ContainsFunc(filter, selects) {
 			missed = append(missed, name)
 		}
 	}
 	return missed
 }
 
-// TakesOwn reports whether a stored filter selects any of the given topics of notifyq.
+// TakesOwn reports whether a loaded filter selects any of the given topics of notifyq.
 func TakesOwn(filter, own []string) bool {
-	if len(filter) == 0 {
+	if slices.Contains(filter, Own) {
 		return len(own) > 0
 	}
 	return slices.ContainsFunc(filter, func(pattern string) bool { return matchesAny(pattern, own) })

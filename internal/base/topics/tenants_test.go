@@ -36,12 +36,25 @@ func TestOfferAcceptsOnlyPatternsThatSelectItsTopics(t *testing.T) {
 func TestOfferNamesTheTopicsThatAFilterOnlySeemsToSelect(t *testing.T) {
 	t.Parallel()
 	offer := Offer{"invoice.paid", "request.approved", Own}
-	require.Equal(t, offer.Application(), offer.Missed(nil))
-	require.Equal(t, []string{"request.approved"}, offer.Missed([]string{"*", "invoice.*"}))
+	require.Equal(t, []string{"request.approved"}, offer.Missed([]string{"request.*", "invoice.*"}))
+	require.Empty(t, offer.Missed(offer.Expand(nil, nil)))
 	require.Empty(t, offer.Missed([]string{"request.*", "request.approved"}))
 	require.Empty(t, offer.Missed([]string{"notification.*"}))
-	require.Empty(t, offer.Missed([]string{"*", Application}))
+	require.Empty(t, offer.Missed([]string{"request.*", Application}))
 	require.Empty(t, offer.Missed([]string{Own}))
+}
+
+func TestWildcardExpandsToEveryOfferedTopic(t *testing.T) {
+	t.Parallel()
+	both := Offer{"invoice.paid", Own}
+	all := []string{Own, Application}
+	assert.Equal(t, all, both.Expand(nil, nil))
+	assert.Equal(t, all, both.Expand([]string{"*"}, nil))
+	assert.Equal(t, all, both.Expand([]string{"*", Application}, nil))
+	assert.Equal(t, []string{Own}, both.Expand([]string{Own}, nil))
+
+	assert.Equal(t, []string{Own}, Offer{}.Expand([]string{"*"}, nil))
+	assert.Equal(t, all, Offer{}.Expand([]string{"*"}, all), "a client without the list removes nothing")
 }
 
 func TestOfferRefusesMalformedAndReservedTopics(t *testing.T) {

@@ -34,7 +34,7 @@ func checkCustomerFilter(c *action.Client, filter, current []string) error {
 	}
 
 	isNew := func(pattern string) bool { return !slices.Contains(current, pattern) }
-	if len(filter) == 0 || slices.ContainsFunc(filter, isNew) {
+	if slices.ContainsFunc(filter, isNew) {
 		return action.Invalid("Events", "cannot be chosen, because the application offers no topics")
 	}
 	return nil

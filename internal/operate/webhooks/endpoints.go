@@ -14,7 +14,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/maintenance/endpointsecret"
 	"github.com/notifyq/notifyq/internal/operate/events"
@@ -85,7 +84,7 @@ func Create(
 	}
 
 	c.Warn(ctx, "create webhook endpoint", target)
-	warnOfFilter(ctx, c, "create webhook endpoint", s.Events)
+	warnOfFilter(ctx, c, "create webhook endpoint", created.Events)
 	return created, secret, nil
 }
 
@@ -95,7 +94,7 @@ func newEndpoint(c *action.Client, name string, s notifyqtype.WebhookSettings, s
 	endpoint.Tenant = c.TenantName()
 	endpoint.Name = name
 	endpoint.URL = s.URL
-	endpoint.Events = topics.Stored(s.Events)
+	endpoint.Events = c.WebhookTopics.Expand(s.Events, nil)
 	endpoint.Body = cmp.Or(s.Body, c.WebhookBody, notifyqtype.WebhookBodyEnvelope)
 
 	if s.Secret == "" {

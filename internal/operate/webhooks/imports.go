@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/notifyq/notifyq/internal/action"
-	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/maintenance/endpointsecret"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
@@ -36,7 +35,7 @@ func FindImported(ctx context.Context, c *action.Client, name string, s notifyqt
 	same := subtle.ConstantTimeCompare([]byte(stored.Secrets[0]), []byte(s.Secret)) == 1 &&
 		maps.Equal(stored.Headers, s.Headers) &&
 		endpoint.URL == s.URL &&
-		slices.Equal(endpoint.Events, topics.Stored(s.Events)) &&
+		slices.Equal(endpoint.Events, c.WebhookTopics.Expand(s.Events, nil)) &&
 		(s.Body == "" || endpoint.Body == s.Body)
 	if !same {
 		return notifyqtype.WebhookEndpoint{}, notifyqtype.ErrEndpointExists

@@ -80,22 +80,22 @@ func Settings(c *action.Client) []registration.Setting {
 // checkFilter rejects patterns that would silently match nothing, or match events that the application does not offer. An
 // endpoint may keep the patterns of its current filter, which is nil for a new endpoint.
 func checkFilter(c *action.Client, filter, current []string) error {
-	if err := checkCustomerFilter(c, filter, current); err != nil {
+	offer := c.WebhookTopics
+	expanded := offer.Expand(filter, current)
+	if err := checkCustomerFilter(c, expanded, current); err != nil {
 		return err
 	}
-
-	offer := c.WebhookTopics
-	if len(filter) > maxEndpointTopics {
+	if len(expanded) > maxEndpointTopics {
 		return action.Invalid("Events", fmt.Sprintf("must have at most %d topics; a pattern can select more", maxEndpointTopics))
 	}
 
-	wasEmpty := current != nil && len(current) == 0
-	if len(filter) == 0 && !wasEmpty && !offer.HasOwn() {
+	keepsOwn := slices.Contains(current, topics.Own)
+	if len(filter) == 0 && !keepsOwn && !offer.HasOwn() {
 		return action.Invalid("Events", "must list at least one topic, such as "+offer[0]+", or "+topics.Application+" for all")
 	}
 
 	for i, pattern := range filter {
-		if slices.Contains(current, pattern) {
+		if slices.Contains(current, pattern) || (pattern == "*" && keepsOwn) {
 			continue
 		}
 		if err := offer.CheckPattern(pattern); err != nil {
@@ -105,7 +105,7 @@ func checkFilter(c *action.Client, filter, current []string) error {
 	return nil
 }
 
-// warnOfFilter warns of a filter such as *, which seems to select the application's events.
+// warnOfFilter warns of a filter such as request.*, which seems to select the application's events.
 func warnOfFilter(ctx context.Context, c *action.Client, action string, filter []string) {
 	missed := c.WebhookTopics.Missed(filter)
 	if len(missed) == 0 {

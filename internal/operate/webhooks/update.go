@@ -13,7 +13,6 @@ import (
 
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/keyring"
-	"github.com/notifyq/notifyq/internal/base/topics"
 	"github.com/notifyq/notifyq/internal/maintenance/endpointsecret"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/eventheader"
@@ -70,7 +69,7 @@ func Update(
 	}
 
 	if s.Events != nil {
-		warnOfFilter(ctx, c, "update webhook endpoint", s.Events)
+		warnOfFilter(ctx, c, "update webhook endpoint", updated.Events)
 	}
 	return updated, nil
 }
@@ -92,7 +91,7 @@ func updateFilter(c *action.Client, endpoint *store.TenantEndpoint, filter []str
 		return err
 	}
 
-	filter = topics.Stored(filter)
+	filter = c.WebhookTopics.Expand(filter, endpoint.Events)
 	if !slices.Equal(endpoint.Events, filter) {
 		entry.Details = entry.Details.With("events", fmt.Sprint(endpoint.Events, " to ", filter))
 	}

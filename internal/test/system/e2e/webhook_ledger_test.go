@@ -39,8 +39,8 @@ func TestSystemWebhookLedger(t *testing.T) {
 	l := newWebhookLedger(t)
 
 	l.subscribe("acme", "invoice.*", "invoice.paid", "invoice.voided")
-	l.subscribe("acme", "*")
-	l.subscribe("acme", "")
+	l.subscribe("acme", "*", ledgerTopics...)
+	l.subscribe("acme", "", ledgerTopics...)
 	l.subscribe("bolt", "invoice.voided", "invoice.voided")
 	l.subscribe("bolt", "no*") // it also matches notification.sent
 	l.subscribe("idle", "invoice.*", "invoice.paid", "invoice.voided")

@@ -189,13 +189,13 @@ func TestNewFiltersCannotExposeEventsThatAreNotOffered(t *testing.T) {
 func TestFilterThatOnlySeemsToSelectTheApplicationsEventsWarns(t *testing.T) {
 	t.Parallel()
 	h := newHookFixture(t)
-	h.offer(invoicePaid, "@notifyq")
-	h.create("acme", "crm", invoicePaid)
+	h.offer("request.approved", "@notifyq")
+	h.create("acme", "crm", "request.approved")
 
 	var warnings warn.Collector
-	_, err := h.acme.Update(warn.WithCollector(t.Context(), &warnings), "crm", notifyq.WebhookSettings{Events: []string{"*"}}, h.op)
+	_, err := h.acme.Update(warn.WithCollector(t.Context(), &warnings), "crm", notifyq.WebhookSettings{Events: []string{"request.*"}}, h.op)
 	require.NoError(t, err)
-	require.Contains(t, warnings.String(), invoicePaid)
+	require.Contains(t, warnings.String(), "request.approved")
 }
 
 func TestWebhookDataArrivesAsItWasWritten(t *testing.T) {

@@ -29,14 +29,14 @@ var webhookRoutes = []string{"pgx", "sql", "function"}
 
 // subscriptions lists the application's topics that each filter receives.
 var subscriptions = map[string][]string{
-	"":                       nil,
-	"*":                      nil,
+	"":                       webhookTopics,
+	"*":                      webhookTopics,
 	"no*":                    nil, // it also matches notification.sent
 	"note*":                  {"note.added"},
 	"invoice.*":              {"invoice.paid", "invoice.voided"},
 	"invoice.paid":           {"invoice.paid"},
 	"invoice.*,invoice.paid": {"invoice.paid", "invoice.voided"},
-	"*,invoice.voided":       {"invoice.voided"},
+	"*,invoice.voided":       webhookTopics,
 	"notification.*,order.*": {"order.paid"},
 	"@application":           webhookTopics,
 }
