@@ -171,12 +171,22 @@ func TestPortalKeepsAPatternThatItDoesNotOffer(t *testing.T) {
 	b, _ := openPortal(t, "invoice.paid", "@notifyq")
 	b.addMyCRM("invoice.paid")
 
-	for filter, box := range map[string]string{"{}": "@notifyq", "{*}": "@notifyq", "{invoice.*}": "invoice.*"} {
+	for filter, box := range map[string]string{"{}": "*", "{*}": "*", "{invoice.*}": "invoice.*"} {
 		b.exec(`update @tenant_endpoints set topics = $1`, filter)
 		page := b.get(portalCRM)
 		require.Contains(t, page, `value="`+box+`" checked`)
 		requireNoSuccess(t, b.formWithButton(page, "Save").tick(box).submit(), "Nothing was saved")
 	}
+}
+
+func TestPortalsBoxForNotificationEventsSelectsNoneOfTheApplications(t *testing.T) {
+	t.Parallel()
+	b, _ := openPortal(t, "invoice.paid", "invoice.voided", "@notifyq")
+	b.addMyCRM("*")
+	require.Equal(t, []string{"@notifyq"}, b.myCRM().Events)
+
+	b.formWithButton(b.get(portalCRM), "Save").tick("*", "invoice.paid").submit()
+	require.Equal(t, []string{"@notifyq", "invoice.paid"}, b.myCRM().Events)
 }
 
 func TestPortalFormsOfOneTenantNeverChangeAnother(t *testing.T) {

@@ -21,11 +21,14 @@ func (req *request) webhookFields() formData {
 		return fields
 	}
 
-	ticked := splitTopics(strings.Join(fields.Values["Events"], ","))
-	shown := fields.Get(form.Was("Events"))
-	if fields.Has(form.Was("Events")) && sameTopics(ticked, splitTopics(shown)) {
-		fields.Set("Events", shown)
-		return fields
+	ticked := portalTopics(strings.Join(fields.Values["Events"], ","))
+	if was := form.Was("Events"); fields.Has(was) {
+		shown := portalTopics(fields.Get(was))
+		fields.Set(was, strings.Join(shown, ", "))
+		if sameTopics(ticked, shown) {
+			fields.Set("Events", fields.Get(was))
+			return fields
+		}
 	}
 
 	if slices.Contains(ticked, topics.Application) { // the page hides the boxes that it covers, but they are submitted
@@ -128,6 +131,15 @@ func splitTopics(text string) []string {
 	return append([]string{}, strings.Fields(strings.ReplaceAll(text, ",", " "))...)
 }
 
+// portalTopics reverses topicPicker.FormValue.
+func portalTopics(text string) []string {
+	filter := splitTopics(text)
+	if len(filter) == 0 {
+		return filter
+	}
+	return topics.Loaded(filter)
+}
+
 func sameTopics(a, b []string) bool {
 	set := func(list []string) []string { return slices.Compact(slices.Sorted(slices.Values(list))) }
 	return slices.Equal(set(a), set(b))
@@ -135,7 +147,8 @@ func sameTopics(a, b []string) bool {
 
 // topicPicker is the template data for the portal's choice of topics.
 type topicPicker struct {
-	offer topics.Offer
+	offer    topics.Offer
+	isPortal bool
 
 	Groups []topicBox // such as all of the application's events
 	Single []topicBox
@@ -148,8 +161,8 @@ type topicBox struct {
 }
 
 func (req *request) newTopicPicker(f formData) topicPicker {
-	p := topicPicker{offer: req.base.WebhookTopics}
-	if !req.isPortal() {
+	p := topicPicker{offer: req.base.WebhookTopics, isPortal: req.isPortal()}
+	if !p.isPortal {
 		return p
 	}
 
@@ -176,6 +189,14 @@ func (req *request) newTopicPicker(f formData) topicPicker {
 		}
 	}
 	return p
+}
+
+// FormValue returns a list of topics as a form carries it. The portal never names notifyq, so its forms have * for @notifyq.
+func (p topicPicker) FormValue(list string) string {
+	if !p.isPortal {
+		return list
+	}
+	return strings.Join(topics.Stored(splitTopics(list)), ", ")
 }
 
 // Label returns the text for a topic or a pattern.

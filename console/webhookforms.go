@@ -181,7 +181,7 @@ func updateWebhook(w *webhookRequest) error {
 	}
 
 	endpoints := w.checked(func(_ context.Context, _ store.Querier, e *store.TenantEndpoint) error {
-		return fields.checkEdit(settings, e)
+		return fields.checkEdit(settings, e, w.newTopicPicker(fields))
 	})
 	_, err := endpoints.Update(w.ctx(), w.hook.ID, settings, w.op)
 	if err == nil {
@@ -197,7 +197,7 @@ func updateWebhook(w *webhookRequest) error {
 }
 
 // checkEdit compares the changed settings with the stored ones.
-func (f formData) checkEdit(changed notifyq.WebhookSettings, e *store.TenantEndpoint) error {
+func (f formData) checkEdit(changed notifyq.WebhookSettings, e *store.TenantEndpoint, picker topicPicker) error {
 	newURL := changed.URL != "" && changed.URL != e.URL
 	newEvents := changed.Events != nil && !slices.Equal(changed.Events, e.Events)
 	if !newURL && !newEvents && changed.Headers == nil {
@@ -205,10 +205,10 @@ func (f formData) checkEdit(changed notifyq.WebhookSettings, e *store.TenantEndp
 	}
 
 	if newURL || len(changed.Headers) > 0 { // headers are secrets, which were meant for the URL that the form showed
-		f.recordOtherEdit("URL", e.URL)
+		f.recordOtherEdit("URL", e.URL, e.URL)
 	}
 	if newEvents {
-		f.recordOtherEdit("Events", strings.Join(e.Events, ", "))
+		f.recordOtherEdit("Events", strings.Join(e.Events, ", "), picker.Describe(e.Events))
 	}
 
 	if len(f.Errors) > 0 {
@@ -218,18 +218,14 @@ func (f formData) checkEdit(changed notifyq.WebhookSettings, e *store.TenantEndp
 }
 
 // recordOtherEdit marks a field if its stored value is not the one that the form showed. The form then shows the stored one.
-func (f formData) recordOtherEdit(field, stored string) {
+func (f formData) recordOtherEdit(field, stored, label string) {
 	was := form.Was(field)
 	if !f.Has(was) || f.Get(was) == stored {
 		return
 	}
 
 	f.Set(was, stored)
-	if stored == "" {
-		f.Errors[field] = "was emptied meanwhile."
-		return
-	}
-	f.Errors[field] = "was changed to " + stored + " meanwhile."
+	f.Errors[field] = "was changed to " + label + " meanwhile."
 }
 
 func enableWebhook(w *webhookRequest) error {
