@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
+	"github.com/notifyq/notifyq/internal/wire/maillink"
 	"github.com/notifyq/notifyq/internal/wire/mediatype"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
@@ -179,6 +180,9 @@ func (m *OutgoingEmail) addUnsubscribe(link string) {
 func (m *OutgoingEmail) warnOfMistakes(d notifyq.Delivery) {
 	if !d.Legacy && m.Template == nil && lacksImage(m.Email) {
 		m.warn("html refers to a cid: image that is not among the attachments")
+	}
+	if !d.Legacy && maillink.Relative(m.HTML) != nil {
+		m.warn("html has a relative link or image, which leads nowhere in a mail")
 	}
 	if ignored := members.Email.Ignored(d.Payload); ignored != "" && !d.Legacy {
 		m.warn(ignored)

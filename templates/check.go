@@ -260,8 +260,8 @@ func (c *checker) checkWithoutBrand(f *file, data members, branded *job) {
 
 // checkLinks may quote the links, because they come from a sample. If a variable starts the link, the template may be right,
 // and a strict check must pass. Its own link is only a warning, because a tenant's brand may have a URL.
-func (c *checker) checkLinks(f *file, j *job, m members, digest bool) {
-	links := relativeLinks(stringOf(m["html"]))
+func (c *checker) checkLinks(f *file, j *job, digest bool) {
+	links := j.finished.broken
 	if len(links) == 0 {
 		return
 	}
@@ -398,7 +398,7 @@ func (c *checker) checkDigest(f *file, data members, unsubscribe link) {
 		c.addFinding(slog.LevelWarn, f.path, "has an English title in a digest; add messages."+f.language+".json")
 	}
 
-	c.checkLinks(f, j, rendered, true)
+	c.checkLinks(f, j, true)
 	notes := slices.DeleteFunc(j.notes, func(n note) bool { return n.normalInDigest })
 	c.addNotes(f, notes)
 }
@@ -437,7 +437,7 @@ func (c *checker) checkMessage(f *file, j *job, m members) {
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		c.addFinding(slog.LevelError, f.path, "the built-in providers would refuse it: "+invalid.Field+" "+invalid.Rule)
 	}
-	c.checkLinks(f, j, m, false)
+	c.checkLinks(f, j, false)
 	if page := stringOf(m["html"]); len(page) > size.GmailClipBytes {
 		c.addFinding(slog.LevelWarn, f.path, fmt.Sprintf("has %d bytes of HTML, and Gmail clips mail after %d", len(page), size.GmailClipBytes))
 	}

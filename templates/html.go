@@ -162,7 +162,7 @@ func elementText(source string, value any) (string, error) {
 	case string:
 		return escapeText(value), nil
 	case htmltemplate.HTML:
-		return string(value), nil
+		return markRaw(string(value)), nil
 	}
 	return stockText(value), nil
 }
@@ -421,7 +421,7 @@ func endsWithEquals(page []byte) bool {
 
 // finishHTML turns what the part "html" printed into the page that is sent.
 func finishHTML(printed string) string {
-	page := restoreSigns(printed)
+	page := restoreSigns(strings.ReplaceAll(printed, rawMark, ""))
 	if isNested(page) {
 		return flatten(page)
 	}

@@ -4,6 +4,7 @@ package templates
 
 import (
 	"cmp"
+	"crypto/rand"
 	"fmt"
 	"html"
 	"slices"
@@ -21,11 +22,33 @@ const unknownSite = "https://brand.invalid"
 
 func relativeLinks(page string) []string { return maillink.Relative(page, noLink, unfilledLink) }
 
+// rawMark surrounds the HTML that a template prints without escaping, such as a user's comment. Users cannot guess it.
+var rawMark = rand.Text()
+
+func markRaw(page string) string {
+	if !strings.Contains(page, "=") { // it has no link
+		return page
+	}
+	return rawMark + page + rawMark
+}
+
+// withoutRaw returns what the part "html" has printed outside the marks.
+func withoutRaw(printed string) string {
+	var own strings.Builder
+	for i, piece := range strings.Split(printed, rawMark) {
+		if i%2 == 0 {
+			own.WriteString(piece)
+		}
+	}
+	return own.String()
+}
+
 // A finishedPage is the part "html" as it is sent.
 type finishedPage struct {
 	printed string
 	text    string
 	links   maillink.Resolved
+	broken  []string // the template's own links that remain relative
 }
 
 // finishPage remembers its result, because TextFromHTML and the part "html" both need it.
@@ -44,12 +67,19 @@ func (j *job) finishPage(f *file, v *view, printed string) string {
 	page, links, complete := maillink.Resolve(j.finished.text, j.site, noLink, unfilledLink)
 	j.finished.text = page
 	j.finished.links = links
+	if complete {
+		return page
+	}
+
+	// A link in a user's comment must not stop the mail.
+	own := relativeLinks(finishHTML(withoutRaw(printed)))
+	j.finished.broken = slices.DeleteFunc(own, func(link string) bool { return links[link] != link })
 
 	// The note quotes no link, which may be secret.
-	if !complete && !v.keepsHTML && !j.hasRelativeLink() {
+	if len(j.finished.broken) > 0 && !v.keepsHTML && !j.hasRelativeLink() {
 		text := "the digest has a relative link, "
 		if !f.isCombined() {
-			text = j.placeOfLink(f, relativeLinks(page)...) + ": has a relative link, "
+			text = j.placeOfLink(f, j.finished.broken...) + ": has a relative link, "
 		}
 		j.addNote(note{text: text + relativeLinkRule, refused: true, ofRelativeLink: true})
 	}

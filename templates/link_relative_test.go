@@ -2,8 +2,11 @@ package templates_test
 
 import (
 	"encoding/json"
+	"fmt"
+	htmltemplate "html/template"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -104,6 +107,45 @@ func TestALinkThatCannotBeResolvedIsRefusedButAStoredJobIsSent(t *testing.T) {
 	replaced := payloadOf(t, variables{"url": "secret"}, `"html":"<p>Hi</p>"`)
 	_, err := set.Render(notifyq.Notification{Channel: "EMAIL", Payload: replaced})
 	assert.NoError(t, err, "the link is not sent")
+}
+
+func TestALinkInACommentNeverStopsTheMail(t *testing.T) {
+	t.Parallel()
+	funcs := map[string]any{"toHTML": func(s string) htmltemplate.HTML { return htmltemplate.HTML(s) }}
+	const comment = `<a href="www.example.com">a</a> <a href="README.md">b</a> <a href="/docs">c</a>`
+	p := payloadOf(t, variables{"comment": comment})
+
+	for _, action := range []string{`{{raw .Data.comment}}`, `{{.Data.comment | toHTML}}`} {
+		for brand, docs := range map[string]string{`{}`: "/docs", siteBrand: "https://a.example/docs"} {
+			set, err := templates.New(templates.Config{Funcs: funcs, FS: fstest.MapFS{
+				brandName:       {Data: []byte(brand)},
+				"t/email.tmpl":  {Data: []byte(`{{define "subject"}}s{{end}}<p>` + action + `</p>`)},
+				"t/sample.json": {Data: fmt.Appendf(nil, `{"comment":%q}`, comment)},
+			}})
+			require.NoError(t, err)
+			assert.NotContains(t, findingsOf(set), "relative link")
+
+			for _, digest := range []*notifyq.Digest{nil, {}} {
+				rendered, err := set.Render(notifyq.Notification{Channel: "EMAIL", Payload: p, Digest: digest})
+				require.NoError(t, err, action)
+				assert.NoError(t, smtp.Check(rendered))
+			}
+
+			want := "<p>" + strings.Replace(comment, "/docs", docs, 1) + "</p>"
+			assert.Equal(t, want, mailOf(t, set, notifyq.Delivery{Channel: "EMAIL", Payload: p}).HTML)
+			assert.Contains(t, mailOf(t, set, *digest("EMAIL", p, p)).HTML, want)
+		}
+	}
+}
+
+func TestACommentDoesNotHideATemplatesOwnLink(t *testing.T) {
+	t.Parallel()
+	p := payloadOf(t, variables{"comment": `<a href="README.md">a</a>`, "url": "README.md"})
+	for _, own := range []string{`README.md`, `{{.Data.url}}`, `{{raw .Data.url}}`} {
+		source := `«subject:s»«html:{{raw .Data.comment}}<a href="` + own + `">b</a>{{raw .Data.comment}}»`
+		_, err := load(t, "t/email.tmpl", source).Render(notifyq.Notification{Channel: "EMAIL", Payload: p})
+		assert.ErrorContains(t, err, "has a relative link", own)
+	}
 }
 
 func TestWorkingLinksKeepTheirBytes(t *testing.T) {

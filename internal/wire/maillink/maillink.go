@@ -2,7 +2,6 @@
 package maillink
 
 import (
-	"bytes"
 	"slices"
 	"strings"
 
@@ -22,8 +21,8 @@ var ignoredElements = []string{"link", "script", "base"}
 // usualStarts begin most of the links that work in a mail.
 var usualStarts = []string{"https:", "http:", "mailto:", "tel:", "sms:", "cid:", "data:", "#"}
 
-// quotes open an attribute's value, in HTML or in a JSON string.
-var quotes = []string{`"`, `'`, `\"`, `\u0022`, `\u0027`}
+// quotes open an attribute's value.
+var quotes = []string{`"`, `'`}
 
 // placeholderStarts are the bytes after which vendorPlaceholder needs nothing more.
 const placeholderStarts = "{%<*[$@|"
@@ -61,33 +60,6 @@ func Relative(page string, placeholders ...string) []string {
 		},
 	}.edit(page)
 	return links
-}
-
-// MayHaveRelative is a quick test of a page that is still a JSON string. If it is false, the page need not be decoded.
-func MayHaveRelative(quoted []byte) bool {
-	return mayHaveRelativeAfter(quoted, "=") || mayHaveRelativeAfter(quoted, `\u003d`)
-}
-
-// mayHaveRelativeAfter is like mayHaveRelative, but copies only the bytes around each equals sign.
-func mayHaveRelativeAfter(page []byte, equals string) bool {
-	const window = 32 // holds an attribute's name, or the start of a link
-	for {
-		before, after, found := bytes.Cut(page, []byte(equals))
-		if !found {
-			return false
-		}
-
-		page = after
-		before = bytes.TrimRight(before, spaces)
-		if !endsInAttribute(string(before[max(0, len(before)-window):])) {
-			continue
-		}
-
-		after = bytes.TrimLeft(after, spaces)
-		if mayStartRelative(string(after[:min(len(after), window)]), nil) {
-			return true
-		}
-	}
 }
 
 func needsReading(page string, placeholders []string) bool {

@@ -1,6 +1,7 @@
 package email
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -11,15 +12,11 @@ import (
 func TestSchedulingRefusesAMistakeButAStoredJobIsSent(t *testing.T) {
 	t.Parallel()
 	for members, want := range map[string]string{
-		`"attachements":[{"name":"a","content":"eA=="}]`:              `attachements is ignored; write "attachments"`,
-		`"attachments":[],"attachment":{"name":"a"}`:                  `attachment is ignored; write "attachments"`,
-		`"Html":"<p>canary"`:                                          `Html is ignored; write "html"`,
-		`"reply-to":"canary@example.com"`:                             `reply-to is ignored; write "replyTo"`,
-		`"CC":["canary@example.com"]`:                                 `CC is ignored; write "cc"`,
-		`"html":"<a href=\"/canary\">"`:                               "html has a relative link",
-		`"html":"<img\nsrc='canary.png'>"`:                            "html has a relative link",
-		`"html":"\u003ca href\u003d\u0022\/canary\u0022\u003e"`:       "html has a relative link",
-		`"html":"<!--[if mso]><v:rect href=\"/canary\"><![endif]-->"`: "html has a relative link",
+		`"attachements":[{"name":"a","content":"eA=="}]`: `attachements is ignored; write "attachments"`,
+		`"attachments":[],"attachment":{"name":"a"}`:     `attachment is ignored; write "attachments"`,
+		`"Html":"<p>canary"`:                             `Html is ignored; write "html"`,
+		`"reply-to":"canary@example.com"`:                `reply-to is ignored; write "replyTo"`,
+		`"CC":["canary@example.com"]`:                    `CC is ignored; write "cc"`,
 	} {
 		payload := []byte(`{"subject":"s","text":"t",` + members + `}`)
 		err := CheckForSMTP(payload)
@@ -42,5 +39,26 @@ func TestSchedulingAcceptsAnApplicationsOwnMembers(t *testing.T) {
 		`"html":"<a href=\"https:\/\/example.com?src=mail\"><a href=\"{{unsubscribe_url}}\"><a href=\"\">"`,
 	} {
 		assert.NoError(t, CheckForSMTP([]byte(`{"subject":"s","text":"t",`+members+`}`)), members)
+	}
+}
+
+func TestARelativeLinkIsSentWithAWarning(t *testing.T) {
+	t.Parallel()
+	for html, warns := range map[string]bool{
+		`"<a href=\"/canary\">"`:                               true,
+		`"<a href=\"www.canary.example\">"`:                    true,
+		`"<a href=\"README.md\">"`:                             true,
+		`"<img\nsrc='canary.png'>"`:                            true,
+		`"\u003ca href\u003d\u0022\/canary\u0022\u003e"`:       true,
+		`"<!--[if mso]><v:rect href=\"/canary\"><![endif]-->"`: true,
+		`"<a href=\"https://example.com/canary\">"`:            false,
+	} {
+		payload := []byte(`{"subject":"s","html":` + html + `}`)
+		assert.NoError(t, CheckForSMTP(payload), html)
+
+		m, err := PrepareForSMTP(notifyq.Delivery{Recipient: "a@example.test", Payload: payload}, Sender{})
+		assert.NoError(t, err, html)
+		assert.Equal(t, warns, strings.Contains(m.Warning, "html has a relative link"), html)
+		assert.NotContains(t, m.Warning, "canary")
 	}
 }
