@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/textrule"
 	"github.com/notifyq/notifyq/internal/wire/addresslist"
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -73,7 +74,7 @@ func parseMailbox(s string, read mailboxReader) (Address, error) {
 type mailboxReader func(text string) (name, address string)
 
 func (a Address) normalize() (Address, error) {
-	name := strings.TrimSpace(a.Name)
+	name := strings.TrimSpace(textrule.OneLine(a.Name))
 	if len(name) > maxDisplayNameBytes || !mailaddr.IsHeaderSafe(name) {
 		return Address{}, errName
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq/internal/base/lazyregexp"
+	"github.com/notifyq/notifyq/internal/base/textrule"
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
@@ -118,7 +119,7 @@ func parseAttachment(field string, object []byte) (Attachment, error) {
 	}
 
 	attachment := Attachment{
-		Name:      portableName(texts["name"]),
+		Name:      portableName(textrule.OneLine(texts["name"])),
 		ContentID: strings.TrimPrefix(strings.Trim(texts["contentId"], "<>"), "cid:"),
 	}
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/notifyq/notifyq/internal/base/textrule"
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 )
 
@@ -30,7 +31,7 @@ type Email struct {
 	// ReplyTo holds up to 10 addresses.
 	ReplyTo []Address `json:"replyTo,omitempty"`
 
-	// Subject is one line of at most 1,000 bytes.
+	// Subject has at most 1,000 bytes. Its tabs and line breaks are sent as spaces, like those of names.
 	Subject string `json:"subject,omitempty"`
 
 	// Text and HTML are the body. If both are set, the mail client chooses one.
@@ -90,7 +91,7 @@ func ParseEmail(payload json.RawMessage) (Email, error) {
 	case len(e.Subject) > maxSubjectBytes:
 		return Email{}, invalid("subject", "must be at most 1000 bytes")
 	case !mailaddr.IsHeaderSafe(e.Subject):
-		return Email{}, invalid("subject", "must not have control characters or line separators")
+		return Email{}, invalid("subject", "must not have control characters")
 	case len(e.Cc)+len(e.Bcc) > maxCopies:
 		return Email{}, invalid("bcc", "must have at most 49 addresses together with cc")
 	}
@@ -127,6 +128,7 @@ func (e *Email) parseMember(name string, value []byte) error {
 	case "subject":
 		e.Subject, err = parseString(name, value)
 		e.Subject = strings.TrimRight(e.Subject, "\r\n") // as rendered from a template file
+		e.Subject = textrule.OneLine(e.Subject)
 	case "text", "body":
 		if e.Text != "" {
 			return invalid("body", "is an alias of text; set only one")

@@ -72,8 +72,28 @@ func TestSubjectLosesItsFinalLineBreak(t *testing.T) {
 	e, err := ParseEmail([]byte(`{"subject":"Invoice\r\n","text":"t"}`))
 	require.NoError(t, err)
 	require.Equal(t, "Invoice", e.Subject)
-	_, err = ParseEmail([]byte(`{"subject":"Invoice\nBcc: canary\n","text":"t"}`))
+	_, err = ParseEmail([]byte(`{"subject":"Invoice\u0000Bcc: canary\n","text":"t"}`))
 	requireField(t, "subject", err)
+}
+
+func TestTabsAndLineBreaksBecomeSpaces(t *testing.T) {
+	t.Parallel()
+	want := Address{Name: "Ann Lee", Email: "a@x.test"}
+	for _, space := range []string{`\t`, `\n`, `\r`, `\r\n`, `\u000b`, `\f`, `\u0085`, `\u2028`, `\u2029`, ` `} {
+		payload := `{"subject":"Ann_Lee","text":"a\tb\nc","from":"Ann_Lee <a@x.test>","replyTo":"\"Ann_Lee\" <a@x.test>",` +
+			`"cc":{"name":"Ann_Lee","email":"a@x.test"},"attachments":[{"name":"Ann_Lee","content":"eA=="}]}`
+		e, err := ParseEmail([]byte(strings.ReplaceAll(payload, "_", space)))
+		require.NoError(t, err, space)
+		require.Equal(t, "Ann Lee", e.Subject)
+		require.Equal(t, "Ann Lee", e.Attachments[0].Name)
+		require.Equal(t, []Address{want, want, want}, []Address{e.From, e.ReplyTo[0], e.Cc[0]})
+		require.Equal(t, "a\tb\nc", e.Text)
+	}
+
+	for _, address := range []string{`Ann <a\tb@x.test>`, `a@x.test\nb@x.test`, `b@x.test\nAnn <a@x.test>`} {
+		_, err := ParseEmail(emailWith(`"cc":"` + address + `"`))
+		requireField(t, "cc", err)
+	}
 }
 
 func TestInvalidEmailNamesTheField(t *testing.T) {
@@ -83,7 +103,7 @@ func TestInvalidEmailNamesTheField(t *testing.T) {
 	for field, cases := range map[string][]string{
 		"from":           {`"from":"canary"`, `"from":"a@x.test, b@x.test"`, `"from":"ü@x.test"`, `"from":"=?utf-8?q?a=0D=0Ab?= <a@x.test>"`},
 		"cc":             {`"cc":"canary@example,com"`, `"cc":"a@x.test b@x.test"`, `"cc":"a@x.test <b@x.test>"`, `"cc":7`},
-		"cc[1]":          {`"cc":["a@x.test",null]`, `"cc":["a@x.test",{"email":"b@x.test","name":"canary\nBcc: c"}]`},
+		"cc[1]":          {`"cc":["a@x.test",null]`, `"cc":["a@x.test",{"email":"b@x.test","name":"canary\u0000Bcc: c"}]`},
 		"bcc":            {`"cc":` + many + `,"bcc":` + many},
 		"replyTo":        {`"replyTo":` + many},
 		"reply_to":       {`"replyTo":"a@x.test","reply_to":"b@x.test"`},
@@ -114,6 +134,7 @@ func TestAttachmentIsRenamedOnlyWhenParsed(t *testing.T) {
 	for given, want := range map[string]string{
 		"ISO 27001:2022.pdf":     "ISO 27001_2022.pdf",
 		`..\..\Zoë/"a"<b>?|.txt`: ".._.._Zoë__a__b___.txt",
+		"a:\r\nBcc: b":           "a_ Bcc_ b",
 		"=?utf-8?q?a=0D=0Ab?=":   "=_utf-8_q_a=0D=0Ab_=",
 		"a*b; 100% (final) .pdf": "a*b; 100% (final) .pdf",
 		strings.Repeat(":", 200): strings.Repeat("_", 200),
@@ -131,7 +152,7 @@ func TestAttachmentIsRenamedOnlyWhenParsed(t *testing.T) {
 		require.Equal(t, want, parsed.Attachments[0].Name)
 	}
 
-	for _, name := range []string{"", "canary:\r\nBcc: a", "canary\t", "canary\x00", "canary\u0085", "canary\u2028", strings.Repeat(":", 201)} {
+	for _, name := range []string{"", "canary:\x1bBcc: a", "canary\x7f", "canary\x00", "canary\u009b", strings.Repeat(":", 201)} {
 		_, err := payloadWith(name)
 		requireField(t, "attachments[0].name", err)
 	}

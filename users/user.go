@@ -15,6 +15,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/textrule"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -33,7 +34,7 @@ type User struct {
 	// ID is the application's identifier, of 1 to 255 bytes. It appears in URLs and events, so it must not be an address.
 	ID string
 
-	// Name is passed to templates. It has at most 255 bytes.
+	// Name is passed to templates. It has at most 255 bytes. Tabs and line breaks are stored as spaces.
 	Name string
 
 	// Locale is a language tag, such as "de-CH", which selects templates.
@@ -66,11 +67,13 @@ type contact struct {
 	device       bool
 }
 
-// checkUser validates user, and returns its normalized addresses. field prefixes the names in errors.
+// checkUser validates user, normalizes its name, and returns its normalized addresses. field prefixes the names in errors.
 func (c *Client) checkUser(field string, user *User) ([]contact, error) {
 	if err := c.checkID(field+"ID", user.ID); err != nil {
 		return nil, err
 	}
+
+	user.Name = textrule.OneLine(user.Name)
 	if err := checkText(field+"Name", user.Name, maxNameBytes); err != nil {
 		return nil, err
 	}
@@ -299,8 +302,8 @@ func (c *Client) checkUsers(users []User) ([]*userRow, error) {
 	rows := make([]*userRow, len(users))
 	seen := make(map[string]bool, len(users))
 	imported := 0
-	for i := range users {
-		row := &userRow{User: &users[i]}
+	for i, user := range users {
+		row := &userRow{User: &user} // a copy, because checkUser changes it
 		if len(users) > 1 {
 			row.field = fmt.Sprintf("Users[%d].", i)
 		}

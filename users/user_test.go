@@ -284,3 +284,15 @@ func TestAnUnknownUserIsExactlyErrNotFound(t *testing.T) {
 		require.Same(t, notifyq.ErrNotFound, err, call)
 	}
 }
+
+func TestATabInANameBecomesASpace(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	given := []users.User{{ID: "ann", Name: "Ann\tLee"}}
+	require.NoError(t, a.Put(t.Context(), given...))
+	require.Equal(t, "Ann\tLee", given[0].Name)
+
+	stored, err := a.Get(t.Context(), "ann")
+	require.NoError(t, err)
+	require.Equal(t, "Ann Lee", stored.Name)
+}

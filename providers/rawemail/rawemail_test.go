@@ -179,6 +179,7 @@ func TestBounceOfAnyAttemptNamesTheJob(t *testing.T) {
 func TestInvalidEmailIsRefused(t *testing.T) {
 	t.Parallel()
 	const injected = "x\r\nBcc: eve@example.com"
+	const control = "x\x00Bcc: eve@example.com"
 	type outgoing = message.OutgoingEmail
 
 	for _, c := range []struct {
@@ -186,17 +187,17 @@ func TestInvalidEmailIsRefused(t *testing.T) {
 		change func(*outgoing)
 	}{
 		{"sender is required", func(m *outgoing) { *m = outgoing{} }},
-		{"sender must", func(m *outgoing) { m.From.Name = injected }},
+		{"sender must", func(m *outgoing) { m.From.Name = control }},
 		{"sender must", func(m *outgoing) { m.From.Email += injected }},
 		{"sender must be ASCII", func(m *outgoing) { m.From.Email = "ève@shop.example" }},
 		{"recipient must", func(m *outgoing) { m.To = message.Address{} }},
-		{"recipient must", func(m *outgoing) { m.To.Name = injected }},
+		{"recipient must", func(m *outgoing) { m.To.Name = control }},
 		{"recipient must", func(m *outgoing) { m.To.Name = strings.Repeat("a", 1000) }},
 		{"recipient must", func(m *outgoing) { m.To.Email += ", eve@example.com" }},
-		{"payload: cc[0]", func(m *outgoing) { m.Cc[0].Name = injected }},
+		{"payload: cc[0]", func(m *outgoing) { m.Cc[0].Name = control }},
 		{"payload: bcc[0]", func(m *outgoing) { m.Bcc[0].Email += injected }},
 		{"payload: replyTo[0]", func(m *outgoing) { m.ReplyTo[0].Email += injected }},
-		{"payload: subject", func(m *outgoing) { m.Subject = injected }},
+		{"payload: subject", func(m *outgoing) { m.Subject = control }},
 		{"payload: subject", func(m *outgoing) { m.Subject = "" }},
 		{"payload: text", func(m *outgoing) { m.Email = message.Email{From: shop, Subject: "Hi"} }},
 		{"payload: html", func(m *outgoing) { m.HTML = "\xff" }},
@@ -206,7 +207,7 @@ func TestInvalidEmailIsRefused(t *testing.T) {
 		{"payload: headers", func(m *outgoing) { m.Headers["bcc"] = "eve@example.com" }},
 		{"payload: headers", func(m *outgoing) { m.Headers["Message-ID"] = "<1@example.com>" }},
 		{"payload: headers", func(m *outgoing) { m.Headers["x-order"] = "43" }},
-		{"payload: attachments[0].name", func(m *outgoing) { m.Attachments[0].Name = injected }},
+		{"payload: attachments[0].name", func(m *outgoing) { m.Attachments[0].Name = control }},
 		{"payload: attachments[0].type", func(m *outgoing) { m.Attachments[0].Type += injected }},
 		{"payload: attachments[0].contentId", func(m *outgoing) { m.Attachments[0].ContentID = injected }},
 		{"payload: attachments[0].content", func(m *outgoing) { m.Attachments[0].Content = nil }},
@@ -224,6 +225,21 @@ func TestInvalidEmailIsRefused(t *testing.T) {
 		require.Equal(t, ofSender, notifyq.IsMisconfigured(err), err)
 		require.Equal(t, !ofSender, notifyq.IsPermanent(err), err)
 	}
+}
+
+func TestALineBreakInASubjectOrNameAddsNoHeader(t *testing.T) {
+	t.Parallel()
+	const injected = "x\r\nBcc: eve@example.com"
+	d, m := compose(t, fullEmail())
+	for _, text := range []*string{&m.From.Name, &m.To.Name, &m.Cc[0].Name, &m.Subject, &m.Attachments[0].Name} {
+		*text = injected
+	}
+
+	raw, err := rawemail.Render(d, m)
+	require.NoError(t, err)
+	require.Contains(t, string(raw.Data), "Subject: x Bcc: eve@example.com\r\n")
+	require.NotContains(t, string(raw.Data), "\nBcc")
+	require.NotContains(t, raw.Recipients, "eve@example.com")
 }
 
 func TestDeliveryWithoutAKeyIsRefused(t *testing.T) {

@@ -22,8 +22,10 @@
 // the reply contains one, and the Message-ID otherwise. Messages carry "Auto-Submitted: auto-generated" (RFC 3834) to
 // suppress automatic replies.
 //
-// To prevent header injection, control characters and line separators in an address or the subject are rejected
-// before connecting. Addresses may have a display name, but no address literal. Only a local part with misplaced dots may
+// To prevent header injection, tabs and line breaks in the payload's subject and names become spaces. Other control
+// characters, and any in an address, are rejected before connecting.
+//
+// Addresses may have a display name, but no address literal. Only a local part with misplaced dots may
 // be quoted, as in "first..last"@example.jp. Internationalized domains are sent in xn-- form. A non-ASCII local part
 // requires a server that supports SMTPUTF8.
 //

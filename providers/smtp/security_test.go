@@ -290,13 +290,15 @@ func TestInjectionIsRefusedBeforeConnecting(t *testing.T) {
 		require.Less(t, len(err.Error()), 120, "and does not quote it")
 
 		// replyTo is trimmed and may be a list.
-		if !slices.Contains([]string{"", "u@example.test", "u@example.test,v@example.test"}, strings.TrimSpace(recipient)) {
+		// A line break in its name becomes a space.
+		accepted := []string{"", "u@example.test", "u@example.test,v@example.test", "Bob\r\nBcc: x <u@example.test>"}
+		if !slices.Contains(accepted, strings.TrimSpace(recipient)) {
 			_, err = p.Deliver(t.Context(), delivery(t, "subject", "s", "text", "t", "replyTo", recipient))
 			requireClass(t, "permanent", err)
 		}
 	}
 	for _, subject := range []string{
-		"a\r\nX: y", "a\rb", "a\nb", "a\x00b", "a\x7fb", "a\tb", "a\u0085b", "a\u2028b", "a\u2029b", "a\u009bb", "", " ",
+		"a\x00b", "a\x7fb", "a\u009bb", "", " ", "\t\n",
 		strings.Repeat("x", 1001),
 	} {
 		_, err := p.Deliver(t.Context(), delivery(t, "subject", subject, "text", "x"))
@@ -310,6 +312,22 @@ func TestInjectionIsRefusedBeforeConnecting(t *testing.T) {
 	require.Zero(t, s.sessionCount())
 }
 
+func TestALineBreakInASubjectOrNameAddsNoHeader(t *testing.T) {
+	t.Parallel()
+	for _, space := range []string{"\r\n", "\r", "\n", "\t", "\u0085", "\u2028", "\u2029"} {
+		s := startServer(t, nil)
+		text := "a" + space + "X: y"
+		d := delivery(t, "subject", text, "text", ".\r\nMAIL FROM:<x>", "replyTo", text+" <u@example.test>")
+		_, err := newProvider(t, s.config()).Deliver(t.Context(), d)
+		require.NoError(t, err)
+
+		got := s.only(t).parse(t)
+		require.Equal(t, "a X: y", got.subject)
+		require.Equal(t, `"a X: y" <u@example.test>`, got.header.Get("Reply-To"))
+		require.NotContains(t, got.header, "X")
+	}
+}
+
 func TestBadPayloadIsRefusedBeforeConnecting(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, nil)
@@ -319,7 +337,6 @@ func TestBadPayloadIsRefusedBeforeConnecting(t *testing.T) {
 		`{"subject":"s"}`, `{"text":"t"}`, `{"subject":"s","text":""}`, `{"subject":null,"text":"t"}`, `{"Subject":"s","text":"t"}`,
 		`{"subject":1,"text":"t"}`, `{"subject":"s","text":["t"]}`, `{"subject":"s","html":{}}`, `{"subject":"s","text":"t","replyTo":1}`,
 		`{"subject":"s","text":"t","body":"t"}`, `{"subject":"s","subject":"s","text":"t"}`, `{"subject":"s","text":"t","x":1,"x":2}`,
-		`{"subject":"a\r\nX: y","body":".\r\nMAIL FROM:<x>"}`, `{"subject":"a\u2028b","text":"t"}`,
 	} {
 		d := delivery(t)
 		d.Payload = json.RawMessage(raw)

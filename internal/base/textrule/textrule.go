@@ -31,6 +31,16 @@ func Text(value string, maxBytes int) string {
 	return ""
 }
 
+// OneLine replaces each tab and line break with a space. People paste them into names and subjects.
+func OneLine(text string) string {
+	if isPlain(text) {
+		return text
+	}
+	return breaks.Replace(text)
+}
+
+var breaks = strings.NewReplacer("\r\n", " ", "\t", " ", "\n", " ", "\v", " ", "\f", " ", "\r", " ", "\u0085", " ", "\u2028", " ", "\u2029", " ")
+
 // isPlain reports whether text is printable ASCII, which is the common case.
 func isPlain(text string) bool {
 	for i := range len(text) {

@@ -66,7 +66,7 @@ func TestValidationErrorsNameTheField(t *testing.T) {
 		`{"template":{"id":"a","variables":["canary"]}}`:      {"Payload.template.variables", "payload: template.variables must be a JSON object"},
 		`{"subject":"s","text":"t","attachments":"canary"}`:   {"Payload.attachments", "payload: attachments must be an array of at most 20 JSON objects"},
 		`{"subject":"s","text":"t","attachments":["canary"]}`: {"Payload.attachments[0]", "payload: attachments[0] must be a JSON object"},
-		`{"subject":"s","text":"t","attachments":[{"name":"a\ncanary","content":"eA=="}]}`: {
+		`{"subject":"s","text":"t","attachments":[{"name":"a\u0001canary","content":"eA=="}]}`: {
 			"Payload.attachments[0].name", "payload: attachments[0].name must be 1 to 200 bytes, without control characters",
 		},
 		`{"subject":"s","text":"t","attachments":[{"name":"a","content":"canary!"}]}`: {
