@@ -35,6 +35,8 @@ type OutgoingEmail struct {
 // from is the provider's configured sender, which is not validated; see [ParseAddress]. The payload can replace it as
 // senders and d.Senders allow. senders may be nil.
 //
+// A misspelled member, such as "attachements", is an error, because the email would lack its content.
+//
 // Each optional check can refuse what the vendor does not support, such as a template. It sees the result of [ParseEmail],
 // and its error is returned unchanged. Any other error is a *notifyq.InvalidError. Mark it with notifyq.Permanent.
 func ComposeEmail(d notifyq.Delivery, from Address, senders *Senders, checks ...func(Email) error) (OutgoingEmail, error) {
@@ -49,6 +51,10 @@ func ComposeEmail(d notifyq.Delivery, from Address, senders *Senders, checks ...
 	parsed, err := ParseEmail(d.Payload)
 	if err != nil {
 		return OutgoingEmail{}, err
+	}
+
+	if name, rule := members.MisspelledInEmail(d.Payload); name != "" && !d.Legacy {
+		return OutgoingEmail{}, invalid(name, rule)
 	}
 
 	for _, check := range checks {

@@ -61,9 +61,9 @@ func (f Format) Ignored(payload []byte) string {
 	return found.warning()
 }
 
-// MisspelledInEmail returns a member of a valid payload whose content an email would lack, and the name that was meant. The value must
-// suit that name too, because "form": "contact" is the application's own member.
-func MisspelledInEmail(payload []byte) (name, meant string) {
+// MisspelledInEmail returns a member of a valid payload whose content an email would lack, and the rule that it breaks. The value must
+// suit the intended name too, because "form": "contact" is the application's own member.
+func MisspelledInEmail(payload []byte) (name, rule string) {
 	for name, value := range strictjson.Members(payload) {
 		if slices.Contains(anyFormat, name) || IsEmpty(value) || !identifier.MatchString(name) {
 			continue
@@ -72,7 +72,7 @@ func MisspelledInEmail(payload []byte) (name, meant string) {
 		given := stem(name)
 		for _, member := range Email {
 			if isTypo(given, stem(member)) && suits(member, value) && !hasAnySpelling(payload, member) {
-				return name, member
+				return name, fmt.Sprintf(`is unknown; write %q, or start the name of your own member with "_"`, member)
 			}
 		}
 	}

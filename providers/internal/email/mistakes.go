@@ -2,7 +2,6 @@ package email
 
 import (
 	"encoding/json"
-	"fmt"
 
 	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/policy/optout"
@@ -10,11 +9,10 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/payload"
 )
 
-// CheckMistakes refuses a valid payload whose mail would lack a misspelled member. It is only for scheduling, because
-// a stored job must still be sent.
+// CheckMistakes refuses a misspelled member at scheduling, as message.ComposeEmail does when the job is due.
 func CheckMistakes(raw json.RawMessage) error {
-	if name, meant := members.MisspelledInEmail(raw); name != "" {
-		return payload.Invalid(name, fmt.Sprintf(`is ignored; write %q, or start the name of your own member with "_"`, meant))
+	if name, rule := members.MisspelledInEmail(raw); name != "" {
+		return payload.Invalid(name, rule)
 	}
 
 	// The client asks with this page whether the provider sends links as they are.

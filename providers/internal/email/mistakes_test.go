@@ -9,14 +9,14 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-func TestSchedulingRefusesAMistakeButAStoredJobIsSent(t *testing.T) {
+func TestAMisspelledMemberIsRefusedAtSchedulingAndWhenDue(t *testing.T) {
 	t.Parallel()
 	for members, want := range map[string]string{
-		`"attachements":[{"name":"a","content":"eA=="}]`: `attachements is ignored; write "attachments"`,
-		`"attachments":[],"attachment":{"name":"a"}`:     `attachment is ignored; write "attachments"`,
-		`"Html":"<p>canary"`:                             `Html is ignored; write "html"`,
-		`"reply-to":"canary@example.com"`:                `reply-to is ignored; write "replyTo"`,
-		`"CC":["canary@example.com"]`:                    `CC is ignored; write "cc"`,
+		`"attachements":[{"name":"a","content":"eA=="}]`: `attachements is unknown; write "attachments"`,
+		`"attachments":[],"attachment":{"name":"a"}`:     `attachment is unknown; write "attachments"`,
+		`"Html":"<p>canary"`:                             `Html is unknown; write "html"`,
+		`"reply-to":"canary@example.com"`:                `reply-to is unknown; write "replyTo"`,
+		`"CC":["canary@example.com"]`:                    `CC is unknown; write "cc"`,
 	} {
 		payload := []byte(`{"subject":"s","text":"t",` + members + `}`)
 		err := CheckForSMTP(payload)
@@ -25,12 +25,17 @@ func TestSchedulingRefusesAMistakeButAStoredJobIsSent(t *testing.T) {
 			assert.NotContains(t, err.Error(), "canary")
 		}
 
-		_, err = PrepareForSMTP(notifyq.Delivery{Recipient: "a@example.test", Payload: payload}, Sender{})
+		d := notifyq.Delivery{Recipient: "a@example.test", Payload: payload}
+		_, dueErr := PrepareForSMTP(d, Sender{})
+		assert.Equal(t, err, dueErr)
+
+		d.Legacy = true
+		_, err = PrepareForSMTP(d, Sender{})
 		assert.NoError(t, err, members)
 	}
 }
 
-func TestSchedulingAcceptsAnApplicationsOwnMembers(t *testing.T) {
+func TestAnApplicationsOwnMembersAreAccepted(t *testing.T) {
 	t.Parallel()
 	for _, members := range []string{
 		`"orderId":1,"templateId":2,"date":"today","title":"t","data":{}`,
@@ -38,7 +43,11 @@ func TestSchedulingAcceptsAnApplicationsOwnMembers(t *testing.T) {
 		`"attachements":[],"_attachements":[1],"attachment":true`,
 		`"html":"<a href=\"https:\/\/example.com?src=mail\"><a href=\"{{unsubscribe_url}}\"><a href=\"\">"`,
 	} {
-		assert.NoError(t, CheckForSMTP([]byte(`{"subject":"s","text":"t",`+members+`}`)), members)
+		payload := []byte(`{"subject":"s","text":"t",` + members + `}`)
+		assert.NoError(t, CheckForSMTP(payload), members)
+
+		_, err := PrepareForSMTP(notifyq.Delivery{Recipient: "a@example.test", Payload: payload}, Sender{})
+		assert.NoError(t, err, members)
 	}
 }
 

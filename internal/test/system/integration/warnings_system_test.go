@@ -98,12 +98,16 @@ func TestSystemIgnoredPayloadMembersAreReported(t *testing.T) {
 	require.Empty(t, s.problems(s.client, notifyqtype.ProblemPayloadIgnored), "an application's own members must not fail a health check")
 
 	id := s.request(func(n *notifyq.Notification) {
-		n.Payload = json.RawMessage(`{"subject":"s","text":"t","htlm":"h","AnnLee":1}`)
+		n.Payload = json.RawMessage(`{"subject":"s","text":"t","htlm":1,"AnnLee":1}`)
+	})
+	incomplete := s.request(func(n *notifyq.Notification) {
+		n.Payload = json.RawMessage(`{"subject":"s","text":"t","htlm":"h"}`)
 	})
 	message := s.request(func(n *notifyq.Notification) {
 		n.Channel, n.Payload = "CHAT", json.RawMessage(`{"text":"t","slak":{}}`)
 	})
 	s.after(0)
+	s.expectJob(incomplete, "FAILED")
 	s.expectJob(id, "SENT")
 	require.Contains(t, s.job(id).Warning, "htlm (did you mean html?)")
 	require.Contains(t, s.job(message).Warning, "slak (did you mean slack?)")
