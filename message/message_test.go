@@ -264,3 +264,33 @@ func TestALateCCDoesNotGetAnEscapedLink(t *testing.T) {
 		require.ErrorContains(t, err, "must not be combined with an unsubscribe link", spelling)
 	}
 }
+
+func TestRepliesReachASenderThatWasReplaced(t *testing.T) {
+	t.Parallel()
+	configured := Address{Email: "noreply@shop.example"}
+	acme := Address{Name: "Acme", Email: "help@acme.example"}
+	listed, err := NewSenders(map[string][]string{"listed": {"acme.example"}})
+	require.NoError(t, err)
+
+	const fromAcme = `"from":"Acme <help@acme.example>"`
+	for _, c := range []struct {
+		tenant  string
+		members string
+		from    Address
+		replyTo []Address
+	}{
+		{"acme", fromAcme, configured, []Address{acme}},
+		{"", fromAcme, configured, []Address{acme}},
+		{"acme", fromAcme + `,"replyTo":[]`, configured, []Address{acme}},
+		{"acme", fromAcme + `,"replyTo":"own@acme.example"`, configured, []Address{{Email: "own@acme.example"}}},
+		{"listed", fromAcme, acme, nil},
+		{"acme", `"from":"Acme <NoReply@shop.example>"`, configured, nil},
+		{"acme", `"from":null`, configured, nil},
+	} {
+		d := notifyq.Delivery{Tenant: c.tenant, Recipient: "ann@example.com", Payload: emailWith(c.members)}
+		m, err := ComposeEmail(d, configured, listed)
+		require.NoError(t, err)
+		require.Equal(t, c.from, m.From, c)
+		require.Equal(t, c.replyTo, m.ReplyTo, c)
+	}
+}

@@ -33,7 +33,8 @@ type OutgoingEmail struct {
 // ComposeEmail turns a delivery into the email that a provider must send. The built-in email providers use it too.
 //
 // from is the provider's configured sender, which is not validated; see [ParseAddress]. The payload can replace it as
-// senders and d.Senders allow. senders may be nil.
+// senders and d.Senders allow. senders may be nil. A requested address that is not used becomes ReplyTo, unless the
+// payload has one.
 //
 // A misspelled member, such as "attachements", is an error, because the email would lack its content.
 //
@@ -67,6 +68,12 @@ func ComposeEmail(d notifyq.Delivery, from Address, senders *Senders, checks ...
 	m.From, m.Warning, err = senders.With(d.Tenant, d.Senders).Choose(d.Tenant, parsed.From, from)
 	if err != nil {
 		return OutgoingEmail{}, err
+	}
+
+	// Replies must reach the requested sender, and not the owner of the configured address.
+	replaced := parsed.From.Email != "" && !strings.EqualFold(parsed.From.Email, m.From.Email)
+	if replaced && len(m.ReplyTo) == 0 {
+		m.ReplyTo = []Address{parsed.From}
 	}
 
 	m.deduplicate()
