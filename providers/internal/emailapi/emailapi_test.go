@@ -155,8 +155,11 @@ func TestSendersAndLegacyJobs(t *testing.T) {
 		for _, c := range f.calls {
 			require.Contains(t, c.body, "shop@shop.test")
 			require.NotContains(t, c.body, "<shop@")
-			require.NotContains(t, c.body, "other.test")
 		}
+
+		require.Regexp(t, `(?i)reply[-_]?to\w*\W+(email\W+)?a@other\.test`, f.calls[0].body, vendor)
+		require.Equal(t, 1, strings.Count(f.calls[0].body, "other.test"), vendor)
+		require.NotContains(t, f.calls[1].body, "other.test")
 	}
 }
 

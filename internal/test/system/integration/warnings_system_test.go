@@ -107,7 +107,7 @@ func TestSystemIgnoredPayloadMembersAreReported(t *testing.T) {
 		n.Channel, n.Payload = "CHAT", json.RawMessage(`{"text":"t","slak":{}}`)
 	})
 	s.after(0)
-	s.expectJob(incomplete, "FAILED")
+	s.expectJob(incomplete, "FAILED refused")
 	s.expectJob(id, "SENT")
 	require.Contains(t, s.job(id).Warning, "htlm (did you mean html?)")
 	require.Contains(t, s.job(message).Warning, "slak (did you mean slack?)")
