@@ -39,7 +39,10 @@ func OneLine(text string) string {
 	return breaks.Replace(text)
 }
 
-var breaks = strings.NewReplacer("\r\n", " ", "\t", " ", "\n", " ", "\v", " ", "\f", " ", "\r", " ", "\u0085", " ", "\u2028", " ", "\u2029", " ")
+var breaks = strings.NewReplacer(
+	"\r\n", " ", "\t", " ", "\n", " ", "\v", " ", "\f", " ", "\r", " ",
+	"\u0085", " ", "\u2028", " ", "\u2029", " ",
+)
 
 // isPlain reports whether text is printable ASCII, which is the common case.
 func isPlain(text string) bool {
