@@ -297,7 +297,7 @@ func (w *Worker) presendChecks(cfg *engine.Config) presend.Checks {
 		Canonical:        w.linkAddress,
 		DisableWaitlists: testmode.Get(&w.cfg).DisableWaitlists,
 	}
-	w.links = category.LinkCheck{Categories: categories, HasCC: suppression.HasCC}
+	w.links = category.LinkCheck{Categories: categories, HasCC: suppression.HasCC, SendsLinksAsIs: w.sendsLinksAsIs}
 	w.hooks.Categories = categories
 	w.hooks.Canonical = address.Canonical
 
@@ -641,7 +641,23 @@ func (w *Worker) finalDelivery(job *engine.Job) Delivery {
 	if d.UnsubscribeURL != "" || job.Sensitive || job.Essential() || w.losesLinkToCC(job) {
 		d.Payload = optout.Fill(d.Payload, d.UnsubscribeURL)
 	}
+	if d.UnsubscribeURL != "" && optout.HasUnfilled(d.Payload) {
+		job.Warning = joinWarnings(optout.UnfilledWarning, job.Warning)
+	}
 	return d
+}
+
+// sendsLinksAsIs reports whether one of a channel's providers would leave a placeholder as a broken link. See optout.ErrBrokenLink.
+func (w *Worker) sendsLinksAsIs(channel string) bool {
+	defer w.recoverHook(Channel(channel), "CheckPayload")
+
+	const mail = `{"subject":"Unsubscribe","html":` + optout.BrokenHTML + `}`
+	for key, cfg := range w.cfg.byKey {
+		if key.channel == channel && errors.Is(declared.CheckPayload(cfg.Provider, []byte(mail)), optout.ErrBrokenLink) {
+			return true
+		}
+	}
+	return false
 }
 
 // linkOf returns the job's unsubscribe link, unless it has a cc.
@@ -745,16 +761,15 @@ func wrapsAmbiguous(err error) bool {
 	return ok && (marked.class == classAmbiguous || wrapsAmbiguous(marked.err))
 }
 
-const warningPlaceholderRemoved = "the unsubscribe placeholder was removed, because this job has no link"
-
 // resultOf is engineResult with the copies that the pre-send checks dropped and the changes to the suppression list.
 func (w *Worker) resultOf(ctx context.Context, job *engine.Job, receipt Receipt, err error) engine.Result {
+	removedByProvider := strings.Contains(receipt.Warning, optout.RemovedWarning)
 	if err == nil && w.losesLinkToCC(job) {
 		job.Warning = joinWarnings(optout.CCWarning, job.Warning)
-	} else if err == nil && job.UnsubscribeURL() == "" && optout.HasPlaceholder(job.Payload) {
+	} else if err == nil && !removedByProvider && job.UnsubscribeURL() == "" && optout.HasPlaceholder(job.Payload) {
 		warning := store.WarningNoLink
 		if job.Sensitive || job.Essential() {
-			warning = warningPlaceholderRemoved
+			warning = optout.RemovedWarning
 		}
 		job.Warning = joinWarnings(warning, job.Warning)
 	}

@@ -36,7 +36,7 @@ import (
 // "Deduplicates() bool" has the effect of ProviderConfig.Deduplicates.
 //
 // "CheckPayload(json.RawMessage) error" becomes the channel's validator in users.Open. It may see only one of a
-// notice's jobs for each locale.
+// notice's jobs for each locale. A worker may call it with a sample mail, to tell an email provider from a gateway.
 //
 // "CheckRecipient(string) error" lets users.Open refuse a recipient at scheduling. One refusal in Route.Failover is enough,
 // unless the route has LookUp, or one of its Accounts accepts the recipient.

@@ -68,10 +68,7 @@ func (c *Client) validate(n Notification) error {
 // checkPlaceholder refuses a mail that would be sent with the unsubscribe placeholder as a link. A sensitive job loses the placeholder
 // instead. A gateway may fill it in, so the channel's validators are asked whether they refuse a broken link.
 func (c *Client) checkPlaceholder(n Notification, payload json.RawMessage) error {
-	if n.Category != "" || n.Sensitive || !optout.MayHavePlaceholder(payload) {
-		return nil
-	}
-	if !optout.IsWholeHref(strictjson.Member(payload, "html")) {
+	if n.Category != "" || n.Sensitive || !optout.NeedsLink(payload) {
 		return nil
 	}
 
@@ -114,7 +111,7 @@ func (c *Client) renderAndCheck(n Notification) (json.RawMessage, error) {
 	check := store.EntryFor(c.cfg.Payloads, n.Channel, n.User)
 	if render := c.stages.Render; render != nil && content.IsTemplate(n.Payload) {
 		checkRendered := func(payload json.RawMessage) error {
-			if err := c.checkCC(&n, payload); err != nil {
+			if err := c.checkCC(&n, payload, optout.HasPlaceholder); err != nil {
 				return err
 			}
 			if check == nil {
@@ -130,7 +127,7 @@ func (c *Client) renderAndCheck(n Notification) (json.RawMessage, error) {
 		return rendered, nil
 	}
 
-	if err := c.checkCC(&n, n.Payload); err != nil {
+	if err := c.checkCC(&n, n.Payload, optout.NeedsLink); err != nil {
 		return nil, err
 	}
 	if check == nil {
@@ -144,13 +141,14 @@ func (c *Client) renderAndCheck(n Notification) (json.RawMessage, error) {
 }
 
 // checkCC refuses a mail with a cc whose body needs the unsubscribe link that its policy gives. It accepts a sensitive job, which must
-// not fail for a footer, and an item, whose digest may have no cc.
-func (c *Client) checkCC(n *Notification, payload json.RawMessage) error {
-	if n.Category == "" || n.Sensitive || n.Digest != nil {
+// not fail for a footer, and an item, whose digest may have no cc. needsLink can be stricter for a template, which hides
+// the placeholders that users wrote.
+func (c *Client) checkCC(n *Notification, payload json.RawMessage, needsLink func([]byte) bool) error {
+	if n.Category == "" || n.Sensitive || n.Digest != nil || !optout.MayHavePlaceholder(payload) {
 		return nil
 	}
 
-	if !optout.HasPlaceholder(payload) || !suppression.HasCC(string(n.Channel), payload) {
+	if !suppression.HasCC(string(n.Channel), payload) || !needsLink(payload) {
 		return nil
 	}
 

@@ -49,6 +49,15 @@ func ComposeEmail(d notifyq.Delivery, from Address, senders *Senders, checks ...
 	if d.Legacy {
 		d.Payload = strictjson.WithoutMembers(d.Payload, ignoredInLegacy)
 	}
+
+	lacksLink := d.UnsubscribeURL == "" && !d.Legacy && optout.NeedsLink(d.Payload)
+	if lacksLink {
+		if err := checkMayLoseLink(d); err != nil {
+			return OutgoingEmail{}, err
+		}
+		d.Payload = optout.Fill(d.Payload, "")
+	}
+
 	parsed, err := ParseEmail(d.Payload)
 	if err != nil {
 		return OutgoingEmail{}, err
@@ -81,11 +90,26 @@ func ComposeEmail(d notifyq.Delivery, from Address, senders *Senders, checks ...
 		return OutgoingEmail{}, err
 	}
 	m.warnOfMistakes(d)
+	if lacksLink {
+		m.warn(optout.RemovedWarning)
+	}
 
 	for i, a := range m.Attachments {
 		m.Attachments[i].Type = outgoingType(a, d.Legacy)
 	}
 	return m, nil
+}
+
+// checkMayLoseLink refuses a mail that links to the unsubscribe placeholder and has no link, unless it is urgent. A worker holds such
+// a mail if it has a category, but only if it can tell the provider from a gateway.
+func checkMayLoseLink(d notifyq.Delivery) error {
+	switch {
+	case d.Sensitive || d.Essential || d.Priority == notifyq.PriorityHigh:
+		return nil
+	case d.Category == "":
+		return invalid("html", optout.NoCategoryRule)
+	}
+	return invalid("html", optout.NoLinkRule)
 }
 
 func outgoingType(a Attachment, legacy bool) string {

@@ -8,8 +8,8 @@
 // A link is encrypted with a secret in the schema, so rotating encryption keys does not affect it. It holds a keyed hash of the
 // address, and works after its job was deleted or erased. The new suppression then has only that hash.
 //
-// A payload can contain the placeholder {{unsubscribe_url}} up to 100 times. An HTML editor may percent-encode it, add spaces
-// or save it as http://{{unsubscribe_url}}/. Those forms also work if they are the whole href.
+// A payload can contain the placeholder {{unsubscribe_url}}. An HTML editor may percent-encode it, add spaces or save it
+// as http://{{unsubscribe_url}}/. Those forms also work if they are the whole href.
 //
 // The link is the only credential. Do not put the handler behind authentication, CSRF protection or a redirect.
 package unsubscribe
@@ -289,7 +289,6 @@ func (h *handler) describe(link suppressions.LinkState, words locale.Page) strin
 	}
 }
 
-// Escape makes text safe to include in a notification that has unsubscribe links. Otherwise, a user who writes
-// {{unsubscribe_url}} into an image's URL would receive each reader's link. It inserts an invisible character into the
-// placeholder's name, and changes nothing else. Call it after any step that decodes text, such as rendering Markdown.
+// Escape keeps a {{unsubscribe_url}} that a user wrote from being taken for your own. It inserts the invisible character U+2060
+// into the placeholder's name, and changes nothing else. Call it after any step that decodes text, such as rendering Markdown.
 func Escape(text string) string { return optout.Escape(text) }

@@ -183,7 +183,7 @@ func TestAMailWithACCThatNeedsALinkIsRefused(t *testing.T) {
 	a := newCopyApp(t, users.Via{Channel: email})
 	const rule = "must not be combined with an unsubscribe link"
 
-	plain := mailTo("plain", `"text":"{{unsubscribe_url}}","cc":"ann@example.com"`)
+	plain := mailTo("plain", `"html":"<a href='{{unsubscribe_url}}'>","cc":"ann@example.com"`)
 	plain.Category = "news"
 	_, err := a.queue.Schedule(t.Context(), plain)
 	requireInvalid(t, "Payload.cc", err)
@@ -332,14 +332,14 @@ func TestRefusingACCNeedsOnlyOneConnection(t *testing.T) {
 
 	queue, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: a.db.Schema, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
-	id, err := queue.StoreContent(t.Context(), "{{unsubscribe_url}}")
+	id, err := queue.StoreContent(t.Context(), "<a href='{{unsubscribe_url}}'>")
 	require.NoError(t, err)
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 
-	for _, text := range []string{`"{{unsubscribe_url}}"`, `{"$contentRef":"` + id + `"}`} {
-		n := mailTo("a", `"cc":"ann@example.com","text":`+text)
+	for _, page := range []string{`"<a href='{{unsubscribe_url}}'>"`, `{"$contentRef":"` + id + `"}`} {
+		n := mailTo("a", `"cc":"ann@example.com","html":`+page)
 		n.Category = "news"
 		_, err := queue.Schedule(ctx, n)
 		requireInvalid(t, "Payload.cc", err)

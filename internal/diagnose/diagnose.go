@@ -98,7 +98,7 @@ var (
 
 func enableLinks(category string) Advice {
 	return Advice{Do: "Set unsubscribe in the policy of the " + category +
-		" category, or cancel and schedule again without the placeholder."}
+		" category and PUBLIC_URL on the workers, or cancel and schedule again without the placeholder."}
 }
 
 func resumeChannel(channel string) Advice {

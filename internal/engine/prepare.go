@@ -105,7 +105,7 @@ func (e *Engine) payloadNeedsCheck(j *Job) bool {
 	if e.cfg.Refuses != nil && e.cfg.Refuses(j.Claimed) {
 		return true
 	}
-	return j.Category != "" && j.UnsubscribeURL() == "" && optout.HasPlaceholder(j.Payload)
+	return j.Category != "" && j.UnsubscribeURL() == "" && optout.NeedsLink(j.Payload)
 }
 
 // runHook calls the Prepare hook, and reports whether j is to be sent. Otherwise it ends the claim.

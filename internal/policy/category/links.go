@@ -57,18 +57,24 @@ func (c *Check) unsubscribeURL(ctx context.Context, j *presend.Job) (string, err
 	return c.UnsubscribeURL + "/" + token, nil
 }
 
-// LinkCheck holds a job whose payload has the unsubscribe placeholder, until its policy enables links. It must run after
+// LinkCheck holds a mail that links to the unsubscribe placeholder, until it gets a link. It must run after
 // Categories, which attaches the link.
 type LinkCheck struct {
 	Categories *Check
 	HasCC      func(channel string, payload []byte) bool
+
+	// SendsLinksAsIs is false for a channel whose provider may be a gateway.
+	SendsLinksAsIs func(channel string) bool
 }
 
 // Applies implements presend.Check. A login code must not wait for a footer, and a job without a category would wait forever.
-// If the application uses no links, the placeholder is its gateway's, or text that a user wrote.
+// If the application uses no links, its gateway may fill in the placeholder.
 func (c LinkCheck) Applies(job *store.Claimed) bool {
 	urgent := job.Sensitive || job.Priority == store.HighPriority
-	return !urgent && job.Category != "" && c.Categories.UnsubscribeURL != "" && optout.MayHavePlaceholder(job.Payload)
+	if urgent || job.Category == "" || !optout.MayHavePlaceholder(job.Payload) {
+		return false
+	}
+	return c.Categories.UnsubscribeURL != "" || c.SendsLinksAsIs(job.Channel)
 }
 
 // Decide implements presend.Check. It judges only the final payload, because the Prepare hook may replace the placeholder.
@@ -102,5 +108,5 @@ func (c LinkCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job)
 
 // needsPlaceholderFilled is false for a mail with a cc, which no policy gives a link.
 func (c LinkCheck) needsPlaceholderFilled(j *presend.Job) bool {
-	return optout.HasPlaceholder(j.Payload) && !c.HasCC(j.Channel, j.Payload)
+	return optout.NeedsLink(j.Payload) && !c.HasCC(j.Channel, j.Payload)
 }

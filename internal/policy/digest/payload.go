@@ -300,22 +300,28 @@ func summary(items []json.RawMessage, limit summaryLimits, words Words) string {
 	links := 0
 	for i := range items {
 		text := membersOf(items[i]).summary()
-		texts[i] = string(optout.Fill([]byte(text), unsubscribeLink)) // gives all links the same spelling
-		links += strings.Count(texts[i], unsubscribeLink)
+		texts[i] = optout.FillText(text, unsubscribeLink) // gives all links the same spelling
+		links += countLinks(text)
 	}
 
 	text := bulletList(texts, limit, words)
-	if links == 0 || (links == 1 && strings.Contains(text, unsubscribeLink)) {
+	if links == 0 || (links == 1 && countLinks(text) == 1) {
 		return text
 	}
 
 	for i := range texts {
-		texts[i] = strings.TrimSpace(strings.ReplaceAll(texts[i], unsubscribeLink, ""))
+		texts[i] = strings.TrimSpace(optout.FillText(texts[i], ""))
 	}
 
 	text = bulletList(texts, limit, words)
 	footer := words.Text("digest.unsubscribe", "link", unsubscribeLink)
 	return strings.TrimSpace(text + "\n" + footer)
+}
+
+// countLinks returns how many placeholders in text will be filled.
+func countLinks(text string) int {
+	const mark = "\x00" // a summary has no control characters but line breaks
+	return strings.Count(optout.FillText(text, mark), mark)
 }
 
 // bulletList returns one line for each text that is not empty and fits, followed by the number of other texts.

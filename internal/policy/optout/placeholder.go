@@ -2,96 +2,80 @@ package optout
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
-)
 
-// maxLinks bounds the growth of a payload for each spelling.
-const maxLinks = 100
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
 
 const placeholderName = "unsubscribe_url"
 
-// HTML templates and editors percent-encode the braces in an href.
-var placeholders = [...]string{"{{" + placeholderName + "}}", "{{ " + placeholderName + " }}", "%7B%7B" + placeholderName + "%7D%7D", "%7b%7b" + placeholderName + "%7d%7d"}
+// Templates hide a placeholder in their data by writing hiddenName in JSON. It stays hidden in a decoded string as maskedName,
+// because a payload cannot contain U+0000.
+const (
+	hiddenName = `unsubscribe\u005furl`
+	maskedName = `unsubscribe\u0000url`
+)
 
-// schemePattern is what editors put before a link that has none, in any spelling of JSON.
-const schemePattern = `(?i:https?:(?:\\?/|\\u002f){2})`
-
-const quotePattern = `(?:\\?"|'|\\u002[27])`
-
-var endsWithScheme = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(schemePattern + `$`) })
-
-// emptyPath matches the slash that editors add to what they take for a host name.
-var emptyPath = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^\\?/(` + quotePattern + `)`) })
-
-// inHref matches any other spelling, but only as a whole href. Elsewhere it may be part of a URL that a user wrote.
-var inHref = sync.OnceValue(func() *regexp.Regexp {
-	const blank = `(?: |%20|\+)*`
-	return regexp.MustCompile(`(?:\s|\\[nt])(?i:href) *= *` + quotePattern + schemePattern + `?((?:\{|%7[bB]){2}` + blank + placeholderName + blank + `(?:\}|%7[dD]){2})` + quotePattern)
-})
-
-// Fill returns a JSON payload with link in place of its placeholders, and of "http://" or "https://" directly before them.
+// Fill returns a JSON payload with link in place of its placeholders, and of "http://" or "https://" directly before them. It skips
+// those that could reveal the link to another site. A string is HTML if its member's name contains "html", and text otherwise.
 // It never modifies payload, and link must need no escaping.
 func Fill(payload []byte, link string) []byte {
 	if !MayHavePlaceholder(payload) {
 		return payload
 	}
 
-	for _, placeholder := range placeholders {
-		payload = fillPlain(payload, placeholder, link)
-	}
-
-	if !bytes.Contains(payload, []byte(placeholderName)) {
-		return payload
-	}
-	return fillHrefs(payload, link)
-}
-
-// fillPlain replaces one of the usual spellings, wherever it occurs.
-func fillPlain(payload []byte, placeholder, link string) []byte {
-	if !bytes.Contains(payload, []byte(placeholder)) {
-		return payload
-	}
-
-	pieces := bytes.SplitN(payload, []byte(placeholder), maxLinks+1)
-	for i, before := range pieces[:len(pieces)-1] {
-		pieces[i] = trimScheme(before)
-		hadScheme := len(pieces[i]) < len(before)
-		if hadScheme {
-			pieces[i+1] = emptyPath().ReplaceAll(pieces[i+1], []byte("$1"))
-		}
-	}
-	return bytes.Join(pieces, []byte(link))
-}
-
-// fillHrefs replaces the other spellings; see inHref.
-func fillHrefs(payload []byte, link string) []byte {
 	var filled []byte
 	done := 0
-	for _, match := range inHref().FindAllSubmatchIndex(payload, maxLinks) {
-		start := match[2]
-		end := match[3]
-		if isPlain(payload[start:end]) {
-			continue // a plain one is left only if it exceeds maxLinks
+	decoder := jsontext.NewDecoder(bytes.NewBuffer(payload), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	for {
+		quoted, err := nextString(decoder)
+		if err != nil {
+			return append(filled, payload[done:]...)
+		}
+		if !MayHavePlaceholder(quoted) {
+			continue
 		}
 
-		filled = append(filled, trimScheme(payload[done:start])...)
-		filled = append(filled, link...)
+		findIn := findInText
+		if strings.Contains(strings.ToLower(decoder.StackPointer().LastToken()), "html") {
+			findIn = findInHTML
+		}
+
+		text := unquote(quoted)
+		found := findIn(text)
+		if len(found) == 0 {
+			continue
+		}
+
+		end := int(decoder.InputOffset())
+		filled = append(filled, payload[done:end-len(quoted)]...)
+		filled = append(filled, quote(replace(text, found, link))...)
 		done = end
 	}
-
-	return append(filled, payload[done:]...)
 }
 
-func trimScheme(text []byte) []byte {
-	tail := text[max(len(text)-len(`https:\u002f\u002f`), 0):]
-	return text[:len(text)-len(endsWithScheme().Find(tail))]
+// FillText is like Fill for plain text.
+func FillText(text, link string) string { return replace(text, findInText(text), link) }
+
+func nextString(decoder *jsontext.Decoder) ([]byte, error) {
+	for decoder.PeekKind() != '"' {
+		if _, err := decoder.ReadToken(); err != nil {
+			return nil, err
+		}
+	}
+	return decoder.ReadValue()
 }
 
-func isPlain(spelling []byte) bool { return slices.Contains(placeholders[:], string(spelling)) }
+func unquote(quoted []byte) string {
+	return strictjson.UnquoteString(bytes.ReplaceAll(quoted, []byte(hiddenName), []byte(maskedName)))
+}
+
+func quote(text string) []byte {
+	return bytes.ReplaceAll(strictjson.Quote(text), []byte(maskedName), []byte(hiddenName))
+}
 
 // MayHavePlaceholder is a quick test that is true whenever HasPlaceholder is.
 func MayHavePlaceholder(payload []byte) bool {
@@ -99,17 +83,28 @@ func MayHavePlaceholder(payload []byte) bool {
 }
 
 // HasPlaceholder reports whether Fill would insert a link.
-func HasPlaceholder(payload []byte) bool { return len(Fill(payload, "")) != len(payload) }
-
-// IsWholeHref reports whether a placeholder is all of a link in a JSON string of HTML.
-func IsWholeHref(page []byte) bool {
-	const mark = "\x00" // JSON cannot contain it
-	return MayHavePlaceholder(page) && markInHref().Match(Fill(page, mark))
+func HasPlaceholder(payload []byte) bool {
+	return MayHavePlaceholder(payload) && !bytes.Equal(Fill(payload, ""), payload)
 }
 
-var markInHref = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`(?i:href) *(?:=|\\u003d) *` + quotePattern + `?\x00(?:` + quotePattern + `|[ >])`)
-})
+// HasUnfilled reports whether a result of Fill still has a placeholder.
+func HasUnfilled(filled []byte) bool {
+	return MayHavePlaceholder(filled) && len(findAll(string(filled))) > 0
+}
+
+// NeedsLink reports whether a placeholder is a whole href in a payload's member "html". Only such a placeholder may hold or fail
+// a mail, because any other may be in a user's comment.
+func NeedsLink(payload []byte) bool {
+	if !MayHavePlaceholder(payload) || !strictjson.Valid(payload) {
+		return false
+	}
+
+	page := strictjson.Member(payload, "html")
+	if !MayHavePlaceholder(page) || page[0] != '"' {
+		return false
+	}
+	return slices.ContainsFunc(findInHTML(unquote(page)), func(p placeholder) bool { return p.wholeHref })
+}
 
 // ErrBrokenLink is wrapped by the error with which a provider's check refuses BrokenHTML. Such a provider sends links as they are,
 // whereas a gateway may fill in a placeholder.
@@ -122,6 +117,10 @@ const BrokenHTML = `"<a href=\"/\">Unsubscribe</a>"`
 const NoCategoryRule = "links to {{" + placeholderName + "}}, which a job without a category never gets; " +
 	"set a category whose policy has unsubscribe links, or remove the link"
 
+// NoLinkRule is like NoCategoryRule for a job with a category.
+const NoLinkRule = "links to {{" + placeholderName + "}}, but the job has no link; " +
+	"set PUBLIC_URL or WorkerConfig.UnsubscribeURL, and set unsubscribe in the category's policy"
+
 // Escape breaks every spelling of the placeholder in text with a word joiner, which is invisible.
 func Escape(text string) string {
 	return strings.ReplaceAll(text, placeholderName, "unsubscribe\u2060_url")
@@ -133,3 +132,9 @@ const CCRule = "must not be combined with an unsubscribe link, which would let t
 
 // CCWarning is the warning of such a mail that was already stored.
 const CCWarning = "the unsubscribe link was left out, because the mail has a cc"
+
+// RemovedWarning is the warning of a job that must not wait for a link.
+const RemovedWarning = "the unsubscribe placeholder was removed, because this job has no link"
+
+// UnfilledWarning is the warning of a job with a placeholder that Fill skipped.
+const UnfilledWarning = "an unsubscribe placeholder was not filled in, because it is inside another URL or inside markup"

@@ -72,9 +72,11 @@ func TestSummaryKeepsOneUnsubscribeLink(t *testing.T) {
 	item := func(text string) string { return `{"text":"` + text + ` {{ unsubscribe_url }}"}` }
 	long := strings.Repeat("x", 150)
 	for want, items := range map[string][]string{
-		"- Hi {{unsubscribe_url}}":                         {item("Hi")},
-		"- Hi\n- Bye\nUnsubscribe: {{unsubscribe_url}}":    {item("Hi"), item("Bye")},
-		"- " + long + "\nUnsubscribe: {{unsubscribe_url}}": {item(long)},
+		"- Hi {{unsubscribe_url}}":     {item("Hi")},
+		"- x.test/{{unsubscribe_url}}": {`{"text":"x.test/{{unsubscribe_url}}"}`},
+		"- x.test/{{unsubscribe_url}}\n- " + long + "\nUnsubscribe: {{unsubscribe_url}}": {`{"text":"x.test/{{unsubscribe_url}}"}`, item(long)},
+		"- Hi\n- Bye\nUnsubscribe: {{unsubscribe_url}}":                                  {item("Hi"), item("Bye")},
+		"- " + long + "\nUnsubscribe: {{unsubscribe_url}}":                               {item(long)},
 		strings.Repeat("- "+long+"\n", 3) + "and 2 more\nUnsubscribe: {{unsubscribe_url}}": append(
 			slices.Repeat([]string{`{"text":"` + long + `"}`}, 4), item("Hi")),
 	} {

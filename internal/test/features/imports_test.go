@@ -44,6 +44,7 @@ func TestLibraryHasFewDependenciesOtherThanPgx(t *testing.T) {
 		for _, path := range paths {
 			allowed := within(path, "github.com/jackc/pgx/v5") || path == "github.com/google/uuid" || within(path, "golang.org/x/sync")
 			allowed = allowed || path == "golang.org/x/text/unicode/norm" // pgx already links it
+			allowed = allowed || path == "golang.org/x/net/html"          // its tokenizer decides where an unsubscribe link is safe
 			require.True(t, allowed, "%s, which the root package needs, must not import %s", importer, path)
 		}
 	}

@@ -297,7 +297,7 @@ func TestSystemPlaceholderIsFilledEscapedOrReported(t *testing.T) {
 }
 
 func withPlaceholder(n *notifyq.Notification) {
-	n.Payload = []byte(`{"subject":"Hello","text":"Stop: {{unsubscribe_url}}."}`)
+	n.Payload = []byte(`{"subject":"Hello","text":"Stop: {{unsubscribe_url}}.","html":"<a href='{{unsubscribe_url}}'>"}`)
 }
 
 func TestSystemPlaceholderWaitsForALink(t *testing.T) {
@@ -310,18 +310,19 @@ func TestSystemPlaceholderWaitsForALink(t *testing.T) {
 		},
 		"large": func(s *stage) {
 			s.request(func(n *notifyq.Notification) {
-				n.Payload = []byte(`{"subject":"Hello","text":"` + strings.Repeat("a", 200_000) + `{{unsubscribe_url}}"}`)
+				n.Payload = []byte(`{"subject":"Hello","html":"` + strings.Repeat("a", 200_000) + `<a href='{{unsubscribe_url}}'>"}`)
 			})
 		},
 		"added by Prepare": func(s *stage) {
 			s.cfg.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
-				d.Payload = []byte(`{"subject":"Hello","text":"{{unsubscribe_url}}"}`)
+				d.Payload = []byte(`{"subject":"Hello","html":"<a href='{{unsubscribe_url}}'>"}`)
 				return nil
 			}
 			s.request()
 		},
 		"digest": func(s *stage) {
-			s.requests(2, withPlaceholder, func(n *notifyq.Notification) { n.Digest = &notifyq.Digest{Key: "k", Window: time.Minute} })
+			// A summary of several items has no HTML.
+			s.requests(1, withPlaceholder, func(n *notifyq.Notification) { n.Digest = &notifyq.Digest{Key: "k", Window: time.Minute} })
 		},
 	}, func(t *testing.T, s *stage, schedule func(*stage)) {
 		s.cfg.UnsubscribeURL = "https://shop.example/unsubscribe"
@@ -375,7 +376,7 @@ func TestSystemPlaceholderDoesNotHoldWhatNeedsNoLink(t *testing.T) {
 	}, func(t *testing.T, s *stage, schedule func(*stage)) {
 		schedule(s)
 		s.expectCalls(0, "EMAIL")
-		require.JSONEq(t, `{"subject":"Hello","text":"Stop: ."}`, string(s.fake.Deliveries()[0].Payload))
+		require.JSONEq(t, `{"subject":"Hello","text":"Stop: .","html":"<a href=''>"}`, string(s.fake.Deliveries()[0].Payload))
 	})
 }
 
