@@ -92,13 +92,23 @@ func HasUnfilled(filled []byte) bool {
 	return MayHavePlaceholder(filled) && len(findAll(string(filled))) > 0
 }
 
-// NeedsLink reports whether a placeholder is a whole href in a payload's member "html". Only such a placeholder may hold or fail
-// a mail, because any other may be in a user's comment.
+// NeedsLink reports whether a placeholder is a whole href in a payload's member "html", or in that of a digest's item. Only such a
+// placeholder may hold or fail a mail, because any other may be in a user's comment.
 func NeedsLink(payload []byte) bool {
 	if !MayHavePlaceholder(payload) || !strictjson.Valid(payload) {
 		return false
 	}
 
+	digest := strictjson.Member(payload, "digest")
+	for _, item := range strictjson.Elements(strictjson.Member(digest, "items")) {
+		if hasWholeHref(strictjson.Member(item, "payload")) {
+			return true
+		}
+	}
+	return hasWholeHref(payload)
+}
+
+func hasWholeHref(payload []byte) bool {
 	page := strictjson.Member(payload, "html")
 	if !MayHavePlaceholder(page) || page[0] != '"' {
 		return false

@@ -2,6 +2,7 @@ package optout
 
 import (
 	"encoding/json"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -135,6 +136,9 @@ func TestOnlyAWholeHrefNeedsALink(t *testing.T) {
 	} {
 		assert.Equal(t, want, NeedsLink(payloadOf(t, "html", page)), page)
 		assert.False(t, NeedsLink(payloadOf(t, "text", page)), page)
+
+		digest := `{"digest":{"items":[1,{},{"payload":` + string(payloadOf(t, "html", page)) + `}]}}`
+		assert.Equal(t, want, NeedsLink([]byte(digest)), page)
 	}
 }
 
@@ -142,9 +146,14 @@ func FuzzLinkIsInNoOtherURL(f *testing.F) {
 	for _, c := range append(htmlCases, textCases...) {
 		f.Add(strings.NewReplacer("✓", placeholders[0], "✗", placeholders[1]).Replace(c))
 	}
+
+	// Parsers disagree about where these elements end, which is why sanitizers remove them.
+	unsanitized := regexp.MustCompile(`(?i)<(svg|math|title|textarea|xmp|iframe|noembed|noframes|plaintext|select|frameset)`)
+
 	f.Fuzz(func(t *testing.T, page string) {
 		Fill([]byte(page), "LINK") // a Prepare hook may return anything
-		if strings.Contains(page, "LINK") {
+		NeedsLink([]byte(page))
+		if strings.Contains(page, "LINK") || unsanitized.MatchString(page) {
 			return
 		}
 

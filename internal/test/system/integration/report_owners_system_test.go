@@ -321,8 +321,7 @@ func TestSystemPlaceholderWaitsForALink(t *testing.T) {
 			s.request()
 		},
 		"digest": func(s *stage) {
-			// A summary of several items has no HTML.
-			s.requests(1, withPlaceholder, func(n *notifyq.Notification) { n.Digest = &notifyq.Digest{Key: "k", Window: time.Minute} })
+			s.requests(2, withPlaceholder, func(n *notifyq.Notification) { n.Digest = &notifyq.Digest{Key: "k", Window: time.Minute} })
 		},
 	}, func(t *testing.T, s *stage, schedule func(*stage)) {
 		s.cfg.UnsubscribeURL = "https://shop.example/unsubscribe"
