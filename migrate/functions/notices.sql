@@ -226,7 +226,8 @@ begin
         detail := coalesce(
             decoded.detail,
             field || '.id: ' || {{.Schema}}.text_rule(decoded.job ->> 'id', 255, true),
-            field || '.name: ' || {{.Schema}}.text_rule(decoded.job ->> 'name', 255, false),
+            field || '.name: ' || {{.Schema}}.text_rule( -- as after textrule.OneLine
+                regexp_replace(decoded.job ->> 'name' collate "C", e'\\r\\n|[\\t\\n\\v\\f\\r\\u0085\\u2028\\u2029]', ' ', 'g'), 255, false),
             field || case
                 when decoded.job ->> 'id' = any(ids) then '.id: must not occur twice'
                 when jsonb_typeof(addresses) <> 'object' then '.addresses: must be an object'
