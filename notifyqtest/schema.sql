@@ -2364,7 +2364,8 @@ begin
         detail := coalesce(
             decoded.detail,
             field || '.id: ' || {{.Schema}}.text_rule(decoded.job ->> 'id', 255, true),
-            field || '.name: ' || {{.Schema}}.text_rule(decoded.job ->> 'name', 255, false),
+            field || '.name: ' || {{.Schema}}.text_rule( -- as after textrule.OneLine
+                regexp_replace(decoded.job ->> 'name' collate "C", e'\\r\\n|[\\t\\n\\v\\f\\r\\u0085\\u2028\\u2029]', ' ', 'g'), 255, false),
             field || case
                 when decoded.job ->> 'id' = any(ids) then '.id: must not occur twice'
                 when jsonb_typeof(addresses) <> 'object' then '.addresses: must be an object'
@@ -3901,7 +3902,7 @@ CREATE VIEW notification_jobs AS
 COMMENT ON FUNCTION backlog_room(text,integer,timestamp with time zone) IS 'constraint request_needs_newer_relay';
 COMMENT ON FUNCTION change_tenant_key(text,text,text,bytea,text[],bigint,text,text) IS 'changed in notifyq schema 80';
 COMMENT ON FUNCTION check_event_row(uuid,smallint,integer,smallint,text,text,bytea,integer,uuid,text,timestamp with time zone,timestamp with time zone,text) IS 'marked in notifyq schema 85';
-COMMENT ON FUNCTION check_invariants() IS 'notifyq schema version 90';
+COMMENT ON FUNCTION check_invariants() IS 'notifyq schema version 91';
 COMMENT ON FUNCTION check_limits(text,integer) IS 'constraint job_needs_newer_worker';
 COMMENT ON FUNCTION parse_recipient(text,text) IS 'changed in notifyq schema 73';
 COMMENT ON FUNCTION publish(text,text,text,jsonb,boolean,text,uuid,bytea) IS 'changed in notifyq schema 62';
@@ -3916,4 +3917,4 @@ GRANT EXECUTE ON FUNCTION check_notification_row(text,text,text,smallint,smallin
 GRANT EXECUTE ON FUNCTION check_queue_row(smallint,smallint,smallint,smallint,integer,uuid,text,timestamp with time zone,timestamp with time zone,timestamp with time zone,timestamp with time zone,timestamp with time zone) TO pg_write_all_data;
 GRANT EXECUTE ON FUNCTION record_erasure(text[],text,text,text,integer) TO pg_write_all_data;
 GRANT EXECUTE ON FUNCTION refuse_row(text) TO pg_write_all_data;
-INSERT INTO schema_version (version) VALUES (90);
+INSERT INTO schema_version (version) VALUES (91);

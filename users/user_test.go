@@ -287,7 +287,7 @@ func TestAnUnknownUserIsExactlyErrNotFound(t *testing.T) {
 
 func TestATabInANameBecomesASpace(t *testing.T) {
 	t.Parallel()
-	a := newApp(t)
+	a := newApp(t, byMail...)
 	given := []users.User{{ID: "ann", Name: "Ann\tLee"}}
 	require.NoError(t, a.Put(t.Context(), given...))
 	require.Equal(t, "Ann\tLee", given[0].Name)
@@ -295,4 +295,9 @@ func TestATabInANameBecomesASpace(t *testing.T) {
 	stored, err := a.Get(t.Context(), "ann")
 	require.NoError(t, err)
 	require.Equal(t, "Ann Lee", stored.Name)
+
+	a.signUp(newUsers(`{"id": "bob", "name": "Bob\r\nRay"}`))
+	stored, err = a.Get(t.Context(), "bob")
+	require.NoError(t, err)
+	require.Equal(t, "Bob Ray", stored.Name)
 }
