@@ -4,17 +4,20 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"testing/fstest"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/message"
 	httpprovider "github.com/notifyq/notifyq/providers/http"
 	"github.com/notifyq/notifyq/providers/smtp"
@@ -233,6 +236,66 @@ func TestADigestLosesNoCopyThatAllItsItemsHave(t *testing.T) {
 				require.NoError(t, json.Unmarshal(d.Payload, &mail))
 				assert.Equal(t, bcc, string(mail.Bcc), "hook %d", h)
 			}
+		}
+	}
+}
+
+func TestAMisspelledItemFailsWithoutItsDigest(t *testing.T) {
+	t.Parallel()
+	const (
+		source = `{{define "subject"}}s{{end}}{{define "text"}}{{range .Items}}{{.Data.word}} {{end}}{{end}}`
+		typo   = `"attachements":[{"name":"a.pdf","content":"YQ=="}]`
+		plain  = `{"subject":"s","text":%q,%s}`
+		listed = `{%[2]s,"` + content.TemplateMember + `":{"name":"list","data":{"word":%[1]q}}}`
+	)
+	set, err := templates.New(templates.Config{FS: fstest.MapFS{"list/email.tmpl": {Data: []byte(source)}}})
+	require.NoError(t, err)
+
+	w := newWorld(t)
+	w.cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{
+		Provider: notifyq.ProviderFunc(func(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
+			if _, err := message.ComposeEmail(d, message.Address{Email: "shop@example.com"}, nil); err != nil {
+				return notifyq.Receipt{}, notifyq.Permanent(err)
+			}
+			return w.provider.Deliver(ctx, d)
+		}),
+	}
+
+	words := []string{"first", "last"}
+	for _, c := range []struct {
+		name, format string
+		hook         func(context.Context, *notifyq.Delivery) error
+	}{
+		{"the default summary", plain, nil},
+		{"the built-in digest", plain, set.Prepare},
+		{"the items' template", listed, set.Prepare},
+	} {
+		w.cfg.Prepare = c.hook
+		for position := range len(words) + 1 {
+			name := fmt.Sprint(c.name, " with a typo at ", position)
+
+			var bad uuid.UUID
+			for _, word := range slices.Insert(slices.Clone(words), position, "typo") {
+				if word == "typo" {
+					bad = w.schedule(name, hourly, withPayload(fmt.Sprintf(c.format, word, typo)))
+				} else {
+					w.schedule(name+word, hourly, withPayload(fmt.Sprintf(c.format, word, `"form":"contact"`)))
+				}
+			}
+
+			sent := w.after(time.Hour)
+			if !assert.Len(t, sent, 1, name) {
+				continue
+			}
+
+			mail, err := message.ParseEmail(sent[0].Payload)
+			require.NoError(t, err)
+			assert.Regexp(t, `(?s)first.*last`, mail.Text, name)
+			assert.NotContains(t, mail.Text, "typo", name)
+
+			alone := w.job(w.job(bad).DigestID)
+			assert.Equal(t, notifyq.StatusFailed, alone.Status, name)
+			assert.Contains(t, alone.LastError, "attachements", name)
 		}
 	}
 }

@@ -152,6 +152,7 @@ func (j *job) renderDigest(key string, stored []notifyq.DigestItem) (members, er
 		j.keepCommonCopies(rendered, "cc", items)
 		j.keepCommonCopies(rendered, "bcc", items)
 		j.keepCommonHeaders(rendered, items)
+		j.separateMisspelled(rendered, items)
 
 		for _, it := range items {
 			if summaries.NamesVendorTemplate(it.kept["template"]) || summaries.NamesVendorTemplate(it.rendered["template"]) {
@@ -228,6 +229,33 @@ func (j *job) keepCommonHeaders(digest members, items []item) {
 			own = own.with(membersOf(headers))
 		}
 		digest["headers"] = summaries.CommonHeaders(digest["headers"], own.encode())
+	}
+}
+
+// separateMisspelled marks each item with a misspelled member as incomplete, so that it fails alone. It also removes such members
+// from the digest, which is sent if it cannot be split.
+func (j *job) separateMisspelled(digest members, items []item) {
+	for _, it := range items {
+		own := maps.Clone(it.rendered)
+		if own == nil { // the items' template has rendered them together
+			own = members{}.with(it.kept)
+			for _, name := range partNames {
+				if digest.hasAny(name) {
+					own[name] = digest[name]
+				}
+			}
+		}
+
+		for {
+			name := summaries.Misspelled(string(j.channel), own.encode())
+			if name == "" {
+				break
+			}
+
+			j.incomplete = append(j.incomplete, it.ID)
+			delete(own, name)
+			delete(digest, name)
+		}
 	}
 }
 

@@ -1,7 +1,8 @@
 package digest
 
 // This file finds the items of a mail's digest that must be sent alone. A summary can stand for an item's text and for its HTML version
-// of that text, but not for a file, other readers or a body that exists only as HTML or at the vendor.
+// of that text, but not for a file, other readers or a body that exists only as HTML or at the vendor. An item with a misspelled member
+// goes alone too, so that it fails with its cause.
 
 import (
 	"bytes"
@@ -32,7 +33,22 @@ func MayLoseParts(job *store.Claimed) bool {
 	if job.DigestSize == 0 || !mayBeMail(job.Channel) {
 		return false
 	}
-	return job.Packed || slices.ContainsFunc(partNames, func(name []byte) bool { return bytes.Contains(job.Payload, name) })
+	if job.Packed || slices.ContainsFunc(partNames, func(name []byte) bool { return bytes.Contains(job.Payload, name) }) {
+		return true
+	}
+
+	items, _ := Items(job.Payload) // an invalid digest cannot be split
+	return slices.ContainsFunc(items, func(item Item) bool { return Misspelled(job.Channel, item.Payload) != "" })
+}
+
+// Misspelled returns a member for which an email provider would refuse an item's own message, or "".
+func Misspelled(channel string, message []byte) string {
+	if !mayBeMail(channel) || !payloads.Has(message, "subject") {
+		return ""
+	}
+
+	name, _ := payloads.MisspelledInEmail(message)
+	return name
 }
 
 // Incomplete returns the items of which a prepared payload lacks a part. known are those that the templates have found. Any other
@@ -74,7 +90,7 @@ func Incomplete(job *store.Claimed, prepared []byte, known []uuid.UUID) []uuid.U
 			return sent.lacks(part)
 		}
 
-		parts := own.ownParts()
+		parts := ownParts(item.Payload)
 		if !slices.ContainsFunc(parts, isLost) {
 			continue
 		}
@@ -123,7 +139,9 @@ func NamesVendorTemplate(value []byte) bool { return membersOf(value)["id"] != n
 func (m members) lacks(name string) bool { return payloads.IsEmpty(m[name]) }
 
 // ownParts returns the members of a plain mail that the default summary cannot stand for.
-func (m members) ownParts() []string {
+func ownParts(mail []byte) []string {
+	m := membersOf(mail)
+
 	var parts []string
 	if NamesVendorTemplate(m["template"]) {
 		parts = append(parts, "template")
@@ -144,6 +162,9 @@ func (m members) ownParts() []string {
 		if bytes.ContainsRune(m[name], '@') {
 			parts = append(parts, name)
 		}
+	}
+	if name, _ := payloads.MisspelledInEmail(mail); name != "" {
+		parts = append(parts, name)
 	}
 	return parts
 }

@@ -249,7 +249,7 @@ func render(bucket store.DigestBucket, items []store.DigestItem) ([]byte, error)
 	}
 	summary := bytes.TrimSpace(out.Bytes())
 
-	if len(items) == 1 && mayBeMail(bucket.Channel) && newest.ownParts() != nil {
+	if len(items) == 1 && mayBeMail(bucket.Channel) && ownParts(items[0].Payload) != nil {
 		own := strictjson.WithoutMembers(items[0].Payload, func(name string, _ []byte) bool { return name == "digest" })
 		return strictjson.WithMember(own, "digest", strictjson.Member(summary, "digest")), nil
 	}
