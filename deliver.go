@@ -677,7 +677,7 @@ func (w *Worker) losesLinkToCC(job *engine.Job) bool {
 }
 
 func deliveryOf(job *engine.Job) Delivery {
-	return Delivery{
+	d := Delivery{
 		Key:            job.ID,
 		Attempt:        int(job.AttemptCount),
 		FirstAttemptAt: job.FirstAttemptAt.UTC(),
@@ -698,6 +698,9 @@ func deliveryOf(job *engine.Job) Delivery {
 		ExpiresAt:      job.ExpiresAt(),
 		Essential:      job.Essential(),
 	}
+
+	core.Of(&d).IsDigest = job.DigestSize > 0
+	return d
 }
 
 func engineResult(ctx context.Context, receipt Receipt, err error) engine.Result {

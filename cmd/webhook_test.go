@@ -79,7 +79,7 @@ func TestRelayedEventIsTheSameOnEveryAttempt(t *testing.T) {
 	}))
 	run := func() {
 		require.NoError(t, notifyqtest.RunDue(t.Context(), db.Pool, notifyq.WorkerConfig{
-			Schema: db.Schema, Logger: logger, Publisher: publisher,
+			Schema: db.Schema, Logger: logger, Publisher: publisher, Relay: notifyq.RelayConfig{Topics: "*"},
 			Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: &notifyqtest.Provider{}}},
 		}))
 	}
@@ -143,7 +143,7 @@ func TestWebhooksAreSignedWithDatabaseTime(t *testing.T) {
 			return err
 		}))
 		require.NoError(t, notifyqtest.RunDue(t.Context(), db.Pool, notifyq.WorkerConfig{
-			Schema: db.Schema, Logger: logger, Publisher: publisher,
+			Schema: db.Schema, Logger: logger, Publisher: publisher, Relay: notifyq.RelayConfig{Topics: "*"},
 			Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: &notifyqtest.Provider{}}},
 		}))
 		seconds, err := strconv.ParseInt(<-signed, 10, 64)

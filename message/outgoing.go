@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/core"
 	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
@@ -101,10 +102,10 @@ func ComposeEmail(d notifyq.Delivery, from Address, senders *Senders, checks ...
 }
 
 // checkMayLoseLink refuses a mail that links to the unsubscribe placeholder and has no link, unless it is urgent. A worker holds such
-// a mail if it has a category, but only if it can tell the provider from a gateway.
+// a mail if it has a category, but only if it can tell the provider from a gateway. One item must not fail its whole digest.
 func checkMayLoseLink(d notifyq.Delivery) error {
 	switch {
-	case d.Sensitive || d.Essential || d.Priority == notifyq.PriorityHigh:
+	case d.Sensitive || d.Essential || d.Priority == notifyq.PriorityHigh || core.Of(&d).IsDigest:
 		return nil
 	case d.Category == "":
 		return invalid("html", optout.NoCategoryRule)

@@ -77,7 +77,8 @@ func TestEveryTableHasAKey(t *testing.T) {
 	tables := "from pg_class c where c.relnamespace = '" + db.Schema + "'::regnamespace and c.relkind = 'r'"
 	require.Positive(t, count(t, db.Pool, "select count(*) "+tables))
 	require.Empty(t, text(t, db.Pool, "select coalesce(string_agg(c.relname, ', '), '') "+tables+`
-		   and (c.relreplident <> 'd' or not exists (select from pg_index i where i.indrelid = c.oid and i.indisprimary))`))
+		   and (c.relreplident <> 'd' or not exists (select from pg_index i where i.indrelid = c.oid and i.indisprimary))
+		   and not (c.relname = 'database_marks' and c.relreplident = 'f')`)) // a primary key would let pg_repack change its xmin
 }
 
 // Other collations depend on the operating system, whose changes can corrupt an index.

@@ -240,6 +240,24 @@ func TestADigestLosesNoCopyThatAllItsItemsHave(t *testing.T) {
 	}
 }
 
+func TestAnItemThatLinksToThePlaceholderFailsNoDigest(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{
+		Provider: notifyq.ProviderFunc(func(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
+			if _, err := message.ComposeEmail(d, message.Address{Email: "shop@example.com"}, nil); err != nil {
+				return notifyq.Receipt{}, notifyq.Permanent(err)
+			}
+			return w.provider.Deliver(ctx, d)
+		}),
+	}
+
+	w.schedule("a", hourly, withPayload(`{"subject":"a","text":"a","leader":{"id":7}}`))
+	w.schedule("b", hourly, withPayload(`{"subject":"b","text":"b","html":"<a href='{{unsubscribe_url}}'>x</a>"}`))
+	require.Len(t, w.after(time.Hour), 1)
+	require.Empty(t, w.after(time.Hour))
+}
+
 func TestAMisspelledItemFailsWithoutItsDigest(t *testing.T) {
 	t.Parallel()
 	const (

@@ -39,6 +39,8 @@ type TemplateOptions struct {
 type DeliveryFacts struct {
 	// HasCC means that the job can have no unsubscribe link because its mail has a cc, which a later hook may add.
 	HasCC bool
+
+	IsDigest bool
 }
 
 // TemplateJob has the fields of a notifyq.Delivery that rendering reads.

@@ -37,8 +37,9 @@ const hasBacklogLimitSQL = `q.tenant <> ''
 
 // Attempts can quote a recipient, and neither erasure nor retention would find them later.
 //
-// It waits for locks, in ID order, because every claim briefly locks the very rows that block it. Rows before the ID $3 are only
-// postponed, because a restore of only the data loads the queue before the notifications.
+// It waits for locks, in ID order, because every claim briefly locks the very rows that block it. Rows before the ID $3 stay,
+// because a restore of only the data loads the queue before the notifications. They are held once they are due, because a release
+// makes them due at once.
 var deleteDanglingSQL = register(`
 with walk as materialized (
     select q.id, {blocks} as blocks from @notification_queue q where q.id > $1::uuid and not {hidden} order by q.id limit $2
@@ -51,7 +52,7 @@ with walk as materialized (
     update @notification_queue q
        set waits_for = '`+WaitsForCopy+`',
            next_attempt_at = case when `+copyHoldsSQL+` then 'infinity' else statement_timestamp() + interval '15 minutes' end
-      from locked where locked.id < $3::uuid and locked.next_attempt_at < 'infinity' and q.id = any(array[locked.id])
+      from locked where locked.id < $3::uuid and locked.next_attempt_at <= statement_timestamp() and q.id = any(array[locked.id])
 ), mine as materialized (
     select locked.id from locked where locked.id >= $3::uuid
 ), gone as (

@@ -2834,7 +2834,7 @@ with walk as materialized (
            next_attempt_at = case when exists (
                select from "notifyq".database_origins o where o.copied_at is not null and o.decision is null
                 order by o.database_oid, o.table_oid for share skip locked) then 'infinity' else statement_timestamp() + interval '15 minutes' end
-      from locked where locked.id < $3::uuid and locked.next_attempt_at < 'infinity' and q.id = any(array[locked.id])
+      from locked where locked.id < $3::uuid and locked.next_attempt_at <= statement_timestamp() and q.id = any(array[locked.id])
 ), mine as materialized (
     select locked.id from locked where locked.id >= $3::uuid
 ), gone as (

@@ -2,7 +2,6 @@ package app
 
 import (
 	"context"
-	"net/http"
 	"sync/atomic"
 	"time"
 
@@ -11,9 +10,9 @@ import (
 	"github.com/notifyq/notifyq/internal/core"
 )
 
-// recordCopyFirst records a copy of the database before the API changes anything. The API's jobs are then the copy's own, although
-// no worker has started yet. After an error, the request goes on, and the next one tries again.
-func (n *Node) recordCopyFirst(next http.Handler) http.Handler {
+// copyRecorder returns a function that records a copy of the database. The API's later jobs are then the copy's own, although no
+// worker has started yet. After an error, the request goes on, and the next one tries again.
+func (n *Node) copyRecorder() func(ctx context.Context) {
 	const timeout = 2 * time.Second
 
 	var done atomic.Bool
@@ -27,10 +26,9 @@ func (n *Node) recordCopyFirst(next http.Handler) http.Handler {
 		return err
 	}
 
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !done.Load() && r.Method != http.MethodGet && r.Method != http.MethodHead {
-			_, _, _ = calls.Do("", func() (any, error) { return nil, record(r.Context()) })
+	return func(ctx context.Context) {
+		if !done.Load() {
+			_, _, _ = calls.Do("", func() (any, error) { return nil, record(ctx) })
 		}
-		next.ServeHTTP(w, r)
-	})
+	}
 }

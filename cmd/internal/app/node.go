@@ -158,10 +158,6 @@ func (n *Node) assemble(ctx context.Context) error {
 		return err
 	}
 
-	if n.cfg.API && !n.cfg.Development {
-		routes = n.recordCopyFirst(routes)
-	}
-
 	n.handler = n.metrics.InstrumentHandler(withTrace(routes))
 	return nil
 }
@@ -344,6 +340,10 @@ func (n *Node) apiRoutes() (http.Handler, error) {
 		Reports:    webhooks,
 		Users:      n.users,
 		Templates:  n.templates,
+	}
+
+	if !n.cfg.Development {
+		cfg.BeforePost = n.copyRecorder()
 	}
 
 	if s.Demo {

@@ -68,13 +68,13 @@ type LinkCheck struct {
 }
 
 // Applies implements presend.Check. A login code must not wait for a footer, and a job without a category would wait forever.
-// If the application uses no links, its gateway may fill in the placeholder.
+// If the application uses no links, its gateway may fill in the placeholder, and one item must not hold its whole digest.
 func (c LinkCheck) Applies(job *store.Claimed) bool {
 	urgent := job.Sensitive || job.Priority == store.HighPriority
 	if urgent || job.Category == "" || !optout.MayHavePlaceholder(job.Payload) {
 		return false
 	}
-	return c.Categories.UnsubscribeURL != "" || c.SendsLinksAsIs(job.Channel)
+	return c.Categories.UnsubscribeURL != "" || (job.DigestSize == 0 && c.SendsLinksAsIs(job.Channel))
 }
 
 // Decide implements presend.Check. It judges only the final payload, because the Prepare hook may replace the placeholder.

@@ -136,7 +136,7 @@ func stem(name string) string {
 	return strings.TrimSuffix(separators.Replace(strings.ToLower(name)), "s")
 }
 
-// isTypo accepts one mistake. In a short name, a replaced letter usually makes another word.
+// isTypo accepts one mistake. A replaced letter usually makes another word if it is the first, or if the name is short.
 func isTypo(given, known string) bool {
 	const (
 		minLength      = 4
@@ -150,7 +150,7 @@ func isTypo(given, known string) bool {
 		return false
 	}
 
-	mayBeOtherWord := len(given) == len(known) && len(known) <= maxShortLength
+	mayBeOtherWord := len(given) == len(known) && (len(known) <= maxShortLength || given[0] != known[0])
 	if !mayBeOtherWord && suggest.Distance(given, known) == 1 {
 		return true
 	}

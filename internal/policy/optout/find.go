@@ -24,6 +24,9 @@ var (
 	urlStart = lazyregexp.New(`//|[.:].*[/\\?#]`)
 
 	conditional = lazyregexp.New(`(?i)^\s*\[\s*if\b`)
+
+	// These end a URL in a page's text. In plain text, they may be inside a Markdown link.
+	wideSpaces = strings.NewReplacer("\u00a0", " ", "\u3000", " ")
 )
 
 // A placeholder is the range of a string that the link replaces.
@@ -134,7 +137,7 @@ func (f *finder) readHTML(page string) {
 		case kind == html.EndTagToken:
 			inCode = false
 		case kind == html.TextToken && !inCode:
-			f.readText(string(tokenizer.Text()))
+			f.readText(wideSpaces.Replace(string(tokenizer.Text())))
 		case kind == html.CommentToken:
 			f.readComment(string(tokenizer.Raw()))
 		}

@@ -20,7 +20,7 @@ const (
 )
 
 // Fill returns a JSON payload with link in place of its placeholders, and of "http://" or "https://" directly before them. It skips
-// those that could reveal the link to another site. A string is HTML if its member's name contains "html", and text otherwise.
+// those that could reveal the link to another site.
 // It never modifies payload, and link must need no escaping.
 func Fill(payload []byte, link string) []byte {
 	if !MayHavePlaceholder(payload) {
@@ -39,13 +39,8 @@ func Fill(payload []byte, link string) []byte {
 			continue
 		}
 
-		findIn := findInText
-		if strings.Contains(strings.ToLower(decoder.StackPointer().LastToken()), "html") {
-			findIn = findInHTML
-		}
-
 		text := unquote(quoted)
-		found := findIn(text)
+		found := findInMember(decoder.StackPointer().LastToken(), text)
 		if len(found) == 0 {
 			continue
 		}
@@ -55,6 +50,25 @@ func Fill(payload []byte, link string) []byte {
 		filled = append(filled, quote(replace(text, found, link))...)
 		done = end
 	}
+}
+
+// findInMember reads a string as its member's name suggests. Any other string, such as a variable of a vendor's template, may be
+// shown as text or as HTML.
+func findInMember(name, text string) []placeholder {
+	switch name = strings.ToLower(name); {
+	case name == "subject": // a few links would exceed its limit
+		return nil
+	case strings.Contains(name, "html"):
+		return findInHTML(text)
+	case name == "text" || name == "body":
+		return findInText(text)
+	}
+
+	inHTML := findInHTML(text)
+	return slices.DeleteFunc(findInText(text), func(p placeholder) bool {
+		_, found := slices.BinarySearchFunc(inHTML, p.start, func(other placeholder, start int) int { return other.start - start })
+		return !found
+	})
 }
 
 // FillText is like Fill for plain text.

@@ -142,6 +142,23 @@ func TestOnlyAWholeHrefNeedsALink(t *testing.T) {
 	}
 }
 
+func TestAMembersNameDecidesHowItIsRead(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		member, text string
+		filled       bool
+	}{
+		{"comment", "<img src=\"https://other.example/a.png?\n{{unsubscribe_url}}\">", false},
+		{"stop", "{{unsubscribe_url}}", true},
+		{"footer", `<a href="{{unsubscribe_url}}">Stop</a>`, true},
+		{"text", "a <b and so on\n{{unsubscribe_url}}", true},
+		{"subject", "{{unsubscribe_url}}", false},
+		{"html", "https://shop.example/help&nbsp;|&nbsp;{{unsubscribe_url}}", true},
+	} {
+		assert.Equal(t, c.filled, HasPlaceholder(payloadOf(t, c.member, c.text)), c.text)
+	}
+}
+
 func FuzzLinkIsInNoOtherURL(f *testing.F) {
 	for _, c := range append(htmlCases, textCases...) {
 		f.Add(strings.NewReplacer("✓", placeholders[0], "✗", placeholders[1]).Replace(c))

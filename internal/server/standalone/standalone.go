@@ -23,6 +23,9 @@ import (
 type Config struct {
 	httpapi.Config
 
+	// BeforePost, if set, is called for each authenticated POST.
+	BeforePost func(ctx context.Context)
+
 	// Keys are the keys from API_KEYS.
 	Keys []auth.Key
 
@@ -87,7 +90,13 @@ type Handler struct {
 // New returns the handler, including its middleware.
 func New(cfg Config) (*Handler, error) {
 	keys := &auth.Door{Keys: cfg.Keys, Stored: cfg.Stored, Keyless: cfg.Keyless}
-	cfg.Authenticate = func(r *http.Request) (httpapi.Identity, error) { return authenticate(keys, r) }
+	cfg.Authenticate = func(r *http.Request) (httpapi.Identity, error) {
+		identity, err := authenticate(keys, r)
+		if err == nil && cfg.BeforePost != nil && r.Method == http.MethodPost {
+			cfg.BeforePost(r.Context())
+		}
+		return identity, err
+	}
 	api, err := usersapi.New(usersapi.Config{Config: cfg.Config, Users: cfg.Users})
 	if err != nil {
 		return nil, err

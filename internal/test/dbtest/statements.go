@@ -30,6 +30,7 @@ var uncheckedSenders = []string{
 // forwarders lists the paths that pass on their callers' statements, which may be a test's.
 var forwarders = []string{
 	"internal/store/conn.go", "internal/store/index_scan.go", "internal/store/sqltx.go", "internal/store/tx.go", "internal/store/unit.go",
+	"internal/store/restore_watch.go",
 	"internal/postgres/dbpool/tracer.go", "internal/server/health/server.go", "internal/base/guard/", thisFile,
 }
 

@@ -38,10 +38,10 @@ func TestAMisspelledMemberIsRefusedAtSchedulingAndWhenDue(t *testing.T) {
 func TestAnApplicationsOwnMembersAreAccepted(t *testing.T) {
 	t.Parallel()
 	for _, members := range []string{
-		`"orderId":1,"templateId":2,"date":"today","title":"t","data":{}`,
+		`"orderId":1,"leader":{"id":7},"templateId":2,"date":"today","title":"t","data":{}`,
 		`"form":"contact","header":"Welcome","templates":["a"],"texts":2,"Body":"b","Subject":"S"`,
 		`"attachements":[],"_attachements":[1],"attachment":true`,
-		`"html":"<a href=\"https:\/\/example.com?src=mail\"><a href=\"{{unsubscribe_url}}\"><a href=\"\">"`,
+		`"html":"<a href=\"https:\/\/example.com?src=mail\"><a href=\"\">"`,
 	} {
 		payload := []byte(`{"subject":"s","text":"t",` + members + `}`)
 		assert.NoError(t, CheckForSMTP(payload), members)

@@ -117,6 +117,8 @@ func TestSystemRestoreOfOnlyTheDataLosesNoJob(t *testing.T) {
 	production := newBundle(t)
 	production.runInProduction()
 	waiting := production.scheduleMany(20)
+	later := production.schedule()
+	production.exec("update @notification_queue set next_attempt_at = now() + interval '9 minutes' where id = $1", later)
 	dump := production.dumpToFile()
 
 	staging := production.newStaging()
@@ -127,6 +129,7 @@ func TestSystemRestoreOfOnlyTheDataLosesNoJob(t *testing.T) {
 	staging.restoreTables(dump, "database_origins", "notification_queue")
 	staging.awaitRowCount(copiedJobs, len(waiting))
 	staging.restoreTables(dump, "notifications", "notification_outcomes")
+	require.EqualValues(t, 1, staging.exec("delete from @notification_queue where id = $1 and waits_for is null", later), "it keeps its due time")
 	staging.requireHeldAndThenSent(p, waiting)
 }
 
