@@ -173,7 +173,7 @@ func TestSystemSignUpGuideWorksAsWritten(t *testing.T) {
 	require.NoError(t, err, out)
 	awaitWelcome("Ann")
 
-	out, err = signUp("Tab\tby", "tab@example.com")
+	out, err = signUp("Be\all", "bell@example.com")
 	require.Error(t, err)
 	require.Contains(t, out, "error: newUsers[0].name")
 	require.Equal(t, 1, count("select from public.accounts"), "the rejected sign-up is rolled back")

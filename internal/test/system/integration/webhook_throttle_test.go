@@ -57,7 +57,10 @@ func TestOperatorsEventsFirst429sUseNoAttempt(t *testing.T) {
 	h.exec(`insert into @outbox_events (id, topic, key, body, throttle_count) values (gen_random_uuid(), 'order.paid', '', '{}', 19)`)
 
 	publisher := newOperatorsWebhook(t, h.url+"/own", 1)
-	w := h.worker(func(c *notifyq.WorkerConfig) { c.Publisher = publisher })
+	w := h.worker(func(c *notifyq.WorkerConfig) {
+		c.Publisher = publisher
+		c.Relay.Topics = "*"
+	})
 	h.skipLastThrottleDelay("@outbox_events")
 	require.Eventually(t, func() bool { return h.count("@outbox_events where parked_reason = 'exhausted'") == 1 }, patience, poll)
 	require.Eventually(t, func() bool { return h.count("@webhook_endpoints where paced_until is not null") == 1 }, patience, poll)
