@@ -102,7 +102,7 @@ func readWithTime(t *testing.T, value string, alone func(column int) bool) {
 	b.exec(`insert into @console_seals (id, secret) values ($1, sha256('s'))`, ids[0])
 	b.exec(`insert into @console_signouts values ($1, now())`, ids[0])
 	b.exec(`insert into @user_contacts values ($1, now(), now(), false, '', 'EMAIL', 'a', 'a')`, ids[0])
-	b.exec(`update @user_contacts set dead_at = now()`)
+	b.exec(`update @user_contacts set dead_at = now(), vacated_at = now()`)
 	b.exec(`insert into @user_preferences values ($1, now(), true, '', 'news', 'EMAIL', 'api', now(), now(), 'api', now())`, ids[0])
 	b.exec(`insert into @user_timings values ($1, now(), null, null, '', 'news', 'EMAIL', 'daily')`, ids[0])
 	b.exec(`insert into @user_notices values ($1, $1, now(), now(), now(), 2, '', 'k', 'news', '')`, ids[0])
