@@ -70,7 +70,9 @@ func TestEndpointsCredentialsAreSentButNeverShown(t *testing.T) {
 	endpoint, err := withoutKeys.ForTenant("acme").WebhookEndpoints().Get(t.Context(), "crm")
 	require.NoError(t, err)
 	require.Equal(t, []string{"Authorization", "X-Token"}, endpoint.HeaderNames)
-	require.Equal(t, notifyq.WebhookSettings{URL: h.url + "/crm", Events: []string{}, Body: notifyq.WebhookBodyEnvelope}, endpoint.WebhookSettings)
+
+	want := notifyq.WebhookSettings{URL: h.url + "/crm", Events: []string{"@notifyq"}, Body: notifyq.WebhookBodyEnvelope}
+	require.Equal(t, want, endpoint.WebhookSettings)
 
 	var printed bytes.Buffer
 	slog.New(slog.NewTextHandler(&printed, nil)).Info("", "settings", settings)
