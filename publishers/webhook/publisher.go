@@ -30,11 +30,11 @@ type Publisher struct {
 	transport   *http.Transport
 	inFlight    atomic.Int64 // requests
 	settings
-	defaultTopics
+	defaultTopics //nolint:unused // topics.DefaultFor looks for its method
 }
 
 // defaultTopics leaves the application's events to a broker's relay, which may not be running now.
-type defaultTopics = topics.OwnByDefault
+type defaultTopics = topics.OwnByDefault //nolint:unused // as its field
 
 // settings holds what the health report compares between processes.
 type settings = registration.Slot
