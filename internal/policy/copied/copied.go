@@ -16,7 +16,8 @@
 // A worker with a list of allowed recipients records nothing. It obeys a row that another process has recorded, or it would turn
 // copied items and requests into new jobs.
 //
-// Workers write nothing until a restore is complete; see internal/store/restore_watch.go.
+// notifyq-api also records a copy, before its first authenticated POST. Workers write nothing until a restore has created each
+// table's key; see internal/store/restore_watch.go.
 //
 // A snapshot or a branch has the same OIDs and xmin, and looks like a failover. The system identifier would not help, because
 // servers from one image share it, and pg_upgrade changes it.
