@@ -86,15 +86,19 @@ func TestBackAfterSigningOutShowsNothingPersonal(t *testing.T) {
 	signIn := func(page string) {
 		do(t, tab, chromedp.Navigate(base+page), enter(`input[name=key]`, signInKey))
 	}
-	signOut := func() { do(t, tab, loads(chromedp.Click(`.who button`))) }
-	goBack := func() {
+
+	// A restored page and the browser's own error page fire no load event. And loads would return too early if a script changes
+	// the history first.
+	leave := func(how func()) {
 		before := got(t, tab, chromedp.Evaluate[float64](`performance.timeOrigin`))
-		got(t, tab, chromedp.Evaluate[bool](`history.back(); true`))
-		require.Eventually(t, func() bool { // a restored page and the browser's own error page fire no load event
+		how()
+		require.Eventually(t, func() bool {
 			now, err := chromedp.Run(tab, chromedp.Evaluate[float64](`document.readyState === 'complete' && document.body.firstChild ? performance.timeOrigin : 0`))
 			return err == nil && now != 0 && now != before
 		}, time.Minute, 20*time.Millisecond)
 	}
+	signOut := func() { leave(func() { do(t, tab, chromedp.Click(`.who button`)) }) }
+	goBack := func() { leave(func() { got(t, tab, chromedp.Evaluate[bool](`history.back(); true`)) }) }
 
 	for _, c := range []struct {
 		page  string
