@@ -23,6 +23,9 @@ var (
 	// urlStart matches a word that has reached a URL's path, query or fragment, like example.com/ or mailto:ann?.
 	urlStart = lazyregexp.New(`//|[.:].*[/\\?#]`)
 
+	// markdownURL matches the destination of a link, an image or a reference. It may hide its slashes in entities.
+	markdownURL = lazyregexp.New(`\][(:]\s*(?:<((?:\\.|[^>\n])*)>|(\S+))`)
+
 	conditional = lazyregexp.New(`(?i)^\s*\[\s*if\b`)
 
 	// These end a URL in a page's text. In plain text, they may be inside a Markdown link.
@@ -68,7 +71,12 @@ func findAll(text string) []placeholder {
 }
 
 // findInText returns the placeholders that continue no URL.
-func findInText(text string) []placeholder { return find(text, (*finder).readText) }
+func findInText(text string) []placeholder {
+	return find(text, func(f *finder, marked string) {
+		f.readText(marked)
+		f.readMarkdownURLs(marked)
+	})
+}
 
 // findInHTML returns the placeholders that start an href, and those in the page's text that continue no URL.
 func findInHTML(page string) []placeholder { return find(page, (*finder).readHTML) }
@@ -119,6 +127,20 @@ func (f *finder) readText(text string) {
 		inURL = inURL || urlStart.MatchString(word)
 		p.fillable = p.usual && !inURL
 		text = rest
+	}
+}
+
+// readMarkdownURLs leaves a placeholder in a destination fillable only at its start. Chat services show text as Markdown.
+func (f *finder) readMarkdownURLs(text string) {
+	for _, match := range markdownURL().FindAllStringSubmatch(text, -1) {
+		url := match[1] + match[2]
+		if strings.HasPrefix(url, f.mark) {
+			_, _, url = f.cut(url)
+		}
+
+		for _, p, rest := f.cut(url); p != nil; _, p, rest = f.cut(rest) {
+			p.fillable = false
+		}
 	}
 }
 

@@ -76,6 +76,8 @@ var (
 		"https://x.test/✗", `"https://x.test/✗/"`, "https://x.test/a.png?✗ ✓", "![](https://x.test/?✗)", "https://x.test/?(✗)",
 		"https://x.test/?[a](✗)", `https://x.test/?"✗`, "https://x.test/?https://✗", "https://x.test/?✗✗,✗", "www.x.test?✗",
 		"x.test/#✗", "//x/✗", "mailto:eve@x?body=✗", "https://x.test/?\u00a0✗", "<!-- <a b=' ✓",
+		"![](<https://x.test/? ✗ ✗>) ✓", "![](https://x.test/?>✗)", `![](<https://x.test/?\> ✗>)`, "![](https&colon;&sol;&sol;x&sol;✗)",
+		"[a]: <https://x.test/? ✗>", "[stop]: ✓", "[Stop](<✓>)", "[a](<b\n✓", "[Shop]: to stop, open ✓",
 	}
 	htmlCases = []string{
 		"<p>Stop: ✓</p>", `<a href="✓">✓</a>`, "<A HREF=✓>", "<a href=' ✓?lang=de'>", `<a title=">" href="✓">`,
