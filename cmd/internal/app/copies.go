@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // copyRecorder returns a function that records a copy of the database. The API's later jobs are then the copy's own, although no
@@ -22,8 +23,13 @@ func (n *Node) copyRecorder() func(ctx context.Context) {
 		defer cancel()
 
 		err := core.Of(n.client).Store.RecordCopy(ctx, n.pool)
-		done.Store(err == nil)
-		return err
+		if err != nil {
+			n.log.WarnContext(ctx, "api.copy_unchecked", "error", store.Describe(err))
+			return err
+		}
+
+		done.Store(true)
+		return nil
 	}
 
 	return func(ctx context.Context) {
