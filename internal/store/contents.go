@@ -395,11 +395,11 @@ func (s *Store) PruneContents(
 	const longestRestore = 24 * time.Hour
 
 	// A restore of only the data loads the contents before their jobs.
-	origin, err := s.workerOrigin(ctx, pool)
+	origin, isLoading, err := s.originWhileLoading(ctx, pool)
 	if err != nil {
 		return Pruned{}, err
 	}
-	if origin.Holds() && time.Since(origin.CopiedAt) < longestRestore {
+	if isLoading || origin.Holds() && time.Since(origin.CopiedAt) < longestRestore {
 		return Pruned{}, nil
 	}
 

@@ -71,15 +71,18 @@ select count(*), (select count(*) from mine), max(id::text)::uuid, {hidden} from
 var ErrRowsMayBeHidden = errors.New("row-level security may hide rows")
 
 // DeleteDangling reads up to limit queue rows after an ID, and deletes the dangling ones that block others. An undecided copy
-// holds its older ones instead.
+// holds its older ones instead, and a database that is being loaded holds all.
 func (s *Store) DeleteDangling(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int) (Pruned, error) {
-	origin, err := s.workerOrigin(ctx, pool)
+	origin, isLoading, err := s.originWhileLoading(ctx, pool)
 	if err != nil {
 		return Pruned{}, err
 	}
 
 	holdBefore := uuid.Nil
-	if origin.isUndecided() {
+	switch {
+	case isLoading:
+		holdBefore = uuid.Max
+	case origin.isUndecided():
 		holdBefore = origin.FirstOwnJob()
 	}
 	return deleteBatch(ctx, pool, s.sql(deleteDanglingSQL), pgUUID(after), limit, pgUUID(holdBefore))

@@ -59,3 +59,21 @@ func (s *Store) CheckRestored(ctx context.Context, pool *pgxpool.Pool) error {
 		return err
 	})
 }
+
+// Only a COPY's own role sees its table, but every role sees its locks.
+var isLoadingSQL = register(`
+select exists (
+    select from pg_catalog.pg_stat_progress_copy p
+      join pg_catalog.pg_locks l on l.pid = p.pid and l.mode = 'RowExclusiveLock'
+     where p.datname = pg_catalog.current_database()
+       and (select c.relnamespace from pg_catalog.pg_class c where c.oid = l.relation) = pg_catalog.to_regnamespace($1::text)::oid)`)
+
+// originWhileLoading also reports whether a COPY is loading one of the tables. A parallel restore of only the data has all keys
+// from the start, and loads the origin last.
+func (s *Store) originWhileLoading(ctx context.Context, pool *pgxpool.Pool) (origin Origin, isLoading bool, err error) {
+	err = workerRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(isLoadingSQL), schema.Quote(s.schema)).QueryRow(scanInto(&isLoading))
+		s.queueOrigin(b, &origin)
+	})
+	return origin, isLoading, err
+}

@@ -6317,6 +6317,13 @@ select statement_timestamp(), array_agg(id), array_agg(id) filter (where false),
 -- name: store.isLimitedSQL
 select true from "notifyq".tenant_limits where tenant in ('', $1::text) and (backlog > 0 or horizon_us > 0);
 
+-- name: store.isLoadingSQL
+select exists (
+    select from pg_catalog.pg_stat_progress_copy p
+      join pg_catalog.pg_locks l on l.pid = p.pid and l.mode = 'RowExclusiveLock'
+     where p.datname = pg_catalog.current_database()
+       and (select c.relnamespace from pg_catalog.pg_class c where c.oid = l.relation) = pg_catalog.to_regnamespace($1::text)::oid);
+
 -- name: store.isNoticeSQL
 select true from "notifyq".user_notices n where n.key = any(array[$2::text]) and n.tenant = $1 and octet_length(n.category) > 0 order by n.key limit 1;
 

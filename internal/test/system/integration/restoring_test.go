@@ -7,10 +7,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
@@ -131,6 +134,52 @@ func TestSystemRestoreOfOnlyTheDataLosesNoJob(t *testing.T) {
 	staging.restoreTables(dump, "notifications", "notification_outcomes")
 	require.EqualValues(t, 1, staging.exec("delete from @notification_queue where id = $1 and waits_for is null", later), "it keeps its due time")
 	staging.requireHeldAndThenSent(p, waiting)
+}
+
+func TestSystemParallelRestoreOfOnlyTheDataLosesNothing(t *testing.T) {
+	t.Parallel()
+	production := newBundle(t)
+	production.runInProduction()
+	waiting := production.scheduleMany(20)
+	large, err := production.client.Schedule(t.Context(), largeMail("large", 100_000))
+	require.NoError(t, err)
+	waiting = append(waiting, large.ID)
+	dump := production.dumpToFile()
+
+	staging := production.newStaging()
+	p := accepting()
+	staging.start(staging.config(p))
+	staging.awaitRowCount("@database_marks", 1)
+
+	// The notifications take longest, and the origin comes last.
+	lock, err := staging.Pool.Begin(t.Context())
+	require.NoError(t, err)
+	defer func() { _ = lock.Rollback(t.Context()) }()
+	require.NoError(t, errorOf(lock.Exec(t.Context(), "select pg_advisory_xact_lock(1)")))
+
+	var loading errgroup.Group
+	loading.Go(func() error {
+		return staging.Pool.AcquireFunc(t.Context(), func(conn *pgxpool.Conn) error {
+			waitsAndSkipsItsRow := "copy " + staging.Schema + ".notifications (id) from stdin where pg_advisory_xact_lock(1) is null"
+			return errorOf(conn.Conn().PgConn().CopyFrom(t.Context(), strings.NewReader(uuid.NewString()), waitsAndSkipsItsRow))
+		})
+	})
+	staging.awaitRowCount("pg_stat_progress_copy where datname = current_database()", 1)
+
+	staging.restoreTables(dump, "contents", "notification_queue")
+	staging.awaitRowCount("@notification_queue where waits_for = 'copy'", len(waiting))
+	require.Zero(t, staging.pruneContents())
+
+	require.NoError(t, lock.Rollback(t.Context()))
+	require.NoError(t, loading.Wait())
+	staging.restoreTables(dump, "database_origins")
+	staging.awaitCopy()
+	require.Zero(t, staging.pruneContents())
+
+	staging.restoreTables(dump, "notifications", "notification_outcomes")
+	require.NoError(t, staging.client.ReleaseCopy(t.Context(), operator))
+	staging.awaitRowCount("@notification_queue", 0)
+	requireOnce(t, p, waiting)
 }
 
 func TestSystemDumpWithTheSameOIDsIsACopy(t *testing.T) {
