@@ -85,11 +85,11 @@ func TestSystemConcurrentMigrators(t *testing.T) {
 }
 
 // Every DDL command fails the first time that it runs, and Up is repeated until it succeeds. A command is identified by
-// its query and its position in the transaction.
+// its query and its position in the transaction. Older migrations are frozen, so only a release repeats them.
 func TestSystemUpResumesAfterFailureInAnyCommand(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	pool := atVersion(t, lastInOneTransaction)
+	pool := atVersion(t, level.Size(lastWithPlainChecks, lastInOneTransaction))
 	exec(t, pool, `
 		create table public.failed (command text primary key);
 		create function public.fail() returns event_trigger language plpgsql as $$
@@ -114,7 +114,7 @@ func TestSystemUpResumesAfterFailureInAnyCommand(t *testing.T) {
 	}
 	failures := count(t, pool, "select count(*) from public.failed")
 	t.Logf("%d commands failed once", failures)
-	require.Greater(t, failures, 100)
+	require.Greater(t, failures, level.Size(20, 100))
 	require.Equal(t, newDefinitions(t), text(t, pool, definitions))
 }
 

@@ -21,7 +21,7 @@ import (
 func TestNewUsersAreLikePut(t *testing.T) {
 	level.Slow(t)
 	t.Parallel()
-	for seed := range level.Size[uint64](4, 200) {
+	for seed := range level.Size[uint64](2, 200) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			c := newComparison(t, seed)
