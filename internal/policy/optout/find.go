@@ -2,6 +2,7 @@ package optout
 
 import (
 	"crypto/rand"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +15,8 @@ import (
 // HTML templates and editors percent-encode the braces in an href.
 var placeholders = [...]string{"{{" + placeholderName + "}}", "{{ " + placeholderName + " }}", "%7B%7B" + placeholderName + "%7D%7D", "%7b%7b" + placeholderName + "%7d%7d"}
 
+const beforeDestination = `\][(:][ \t]*\r?\n?[ \t]*`
+
 var (
 	// Editors put a scheme before a link that has none, and a slash after what they take for a host name.
 	opening   = lazyregexp.New(`((?i:https?://)?)(?:\{|%7[bB]){2}(?: |%20|\+)*$`)
@@ -23,8 +26,9 @@ var (
 	// urlStart matches a word that has reached a URL's path, query or fragment, like example.com/ or mailto:ann?.
 	urlStart = lazyregexp.New(`//|[.:].*[/\\?#]`)
 
-	// markdownURL matches the destination of a link, an image or a reference. It may hide its slashes in entities.
-	markdownURL = lazyregexp.New(`\][(:]\s*(?:<((?:\\.|[^>\n])*)>|(\S+))`)
+	// These match the destination of a Markdown link, image or reference. Matches cannot overlap, so one includes any that it opens.
+	bareDestination  = lazyregexp.New(beforeDestination + `((?:` + beforeDestination + `|\S)+)`)
+	angleDestination = lazyregexp.New(beforeDestination + `<((?:` + beforeDestination + `|\\.|[^>\n])*)>`)
 
 	conditional = lazyregexp.New(`(?i)^\s*\[\s*if\b`)
 
@@ -74,7 +78,10 @@ func findAll(text string) []placeholder {
 func findInText(text string) []placeholder {
 	return find(text, func(f *finder, marked string) {
 		f.readText(marked)
-		f.readMarkdownURLs(marked)
+		if strings.Contains(marked, "]") {
+			f.readDestinations(bareDestination(), marked)
+			f.readDestinations(angleDestination(), marked)
+		}
 	})
 }
 
@@ -130,16 +137,13 @@ func (f *finder) readText(text string) {
 	}
 }
 
-// readMarkdownURLs leaves a placeholder in a destination fillable only at its start. Chat services show text as Markdown.
-func (f *finder) readMarkdownURLs(text string) {
-	for _, match := range markdownURL().FindAllStringSubmatch(text, -1) {
-		url := match[1] + match[2]
-		if strings.HasPrefix(url, f.mark) {
-			_, _, url = f.cut(url)
-		}
-
-		for _, p, rest := f.cut(url); p != nil; _, p, rest = f.cut(rest) {
-			p.fillable = false
+// readDestinations finds the URLs that only Markdown has, such as those with spaces or entities. Chat services show text as Markdown.
+func (f *finder) readDestinations(pattern *regexp.Regexp, text string) {
+	for _, match := range pattern.FindAllStringSubmatch(text, -1) {
+		inURL := false
+		for before, p, rest := f.cut(match[1]); p != nil; before, p, rest = f.cut(rest) {
+			inURL = inURL || urlStart.MatchString(html.UnescapeString(before))
+			p.fillable = p.fillable && !inURL
 		}
 	}
 }

@@ -35,7 +35,7 @@ func Fill(payload []byte, link string) []byte {
 		if err != nil {
 			return append(filled, payload[done:]...)
 		}
-		if !MayHavePlaceholder(quoted) {
+		if !MayHavePlaceholder(quoted) || isLabel(decoder.StackPointer()) {
 			continue
 		}
 
@@ -52,12 +52,22 @@ func Fill(payload []byte, link string) []byte {
 	}
 }
 
+// isLabel reports whether a string is a subject, a name or an address. A few links would exceed its limit, and a reply could
+// carry one to a stranger.
+func isLabel(path jsontext.Pointer) bool {
+	for name := range path.Tokens() {
+		switch strings.ToLower(name) {
+		case "subject", "name", "filename", "from", "replyto", "reply_to", "cc", "bcc":
+			return true
+		}
+	}
+	return false
+}
+
 // findInMember reads a string as its member's name suggests. Any other string, such as a variable of a vendor's template, may be
 // shown as text or as HTML.
 func findInMember(name, text string) []placeholder {
 	switch name = strings.ToLower(name); {
-	case name == "subject": // a few links would exceed its limit
-		return nil
 	case strings.Contains(name, "html"):
 		return findInHTML(text)
 	case name == "text" || name == "body":

@@ -78,6 +78,8 @@ var (
 		"x.test/#✗", "//x/✗", "mailto:eve@x?body=✗", "https://x.test/?\u00a0✗", "<!-- <a b=' ✓",
 		"![](<https://x.test/? ✗ ✗>) ✓", "![](https://x.test/?>✗)", `![](<https://x.test/?\> ✗>)`, "![](https&colon;&sol;&sol;x&sol;✗)",
 		"[a]: <https://x.test/? ✗>", "[stop]: ✓", "[Stop](<✓>)", "[a](<b\n✓", "[Shop]: to stop, open ✓",
+		"[a](b)![](<https://x.test/? ✗>)", "[a](b)![]( https://x.test/?>✗)", "[a](![](<https://x.test/?✗ ✗>)", "[a](<![](\n<https://x.test/? ✗>)",
+		"items[0]:\n\n[Stop](✓)", "items[0]:\n配信停止：✓", "items[0]:\n\n<https://shop.example|Home>|<✓|Stop>", "[Stop](✓)|[Settings](✓)",
 	}
 	htmlCases = []string{
 		"<p>Stop: ✓</p>", `<a href="✓">✓</a>`, "<A HREF=✓>", "<a href=' ✓?lang=de'>", `<a title=">" href="✓">`,
@@ -158,6 +160,20 @@ func TestAMembersNameDecidesHowItIsRead(t *testing.T) {
 		{"html", "https://shop.example/help&nbsp;|&nbsp;{{unsubscribe_url}}", true},
 	} {
 		assert.Equal(t, c.filled, HasPlaceholder(payloadOf(t, c.member, c.text)), c.text)
+	}
+}
+
+func TestNamesAndAddressesGetNoLink(t *testing.T) {
+	t.Parallel()
+	for payload, filled := range map[string]bool{
+		`{"replyTo":{"name":"Eve ✓","email":"eve@other.example"}}`: false,
+		`{"reply_to":["Eve ✓ <eve@other.example>"]}`:               false,
+		`{"digest":{"items":[{"payload":{"from":"Eve ✓"}}]}}`:      false,
+		`{"attachments":[{"name":"✓ ✓.txt"}]}`:                     false,
+		`{"attachments":[{"text":"✓"}]}`:                           true,
+		`{"headers":{"List-Unsubscribe":"<✓>"}}`:                   true,
+	} {
+		assert.Equal(t, filled, HasPlaceholder([]byte(strings.ReplaceAll(payload, "✓", placeholders[0]))), payload)
 	}
 }
 
