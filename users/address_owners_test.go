@@ -3,6 +3,7 @@ package users_test
 // These tests give one address to several people, in turn or at once.
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -136,4 +137,49 @@ func TestOptInKeepsAStrangersHashAtHerPastAddress(t *testing.T) {
 	require.Empty(t, a.reached(mistyped))
 	a.setChannel("ann", true)
 	require.Empty(t, a.reached(mistyped))
+}
+
+func TestReplayedRemovalOfASignUpsHashKeepsTheAddressesEntry(t *testing.T) {
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: email})
+	a.put(person("old", home))
+	a.unsubscribe(home, "news")
+	require.NoError(t, root.Limits().Set(t.Context(), "shop", notifyq.TenantLimits{Caps: notifyq.Caps{Users: 1}}, op))
+	a.signUp(`"tenant": "shop"`, newUsers(entry("ann", home, noNews)))
+	a.run(0)
+	restore := a.backUp()
+
+	entries, _, err := a.queue.Suppressions().List(t.Context(), notifyq.SuppressionFilter{Address: home}, 10, "")
+	require.NoError(t, err)
+	hash := entries[slices.IndexFunc(entries, func(e notifyq.Suppression) bool { return e.Code == "sign_up" })]
+	require.NoError(t, second(a.queue.Suppressions().Remove(t.Context(), notifyq.SuppressionFilter{ID: hash.ID}, op)))
+
+	events := a.received()
+	restore()
+	replayTwice(t, root, events)
+	require.Empty(t, a.reached(home, "old"))
+}
+
+func TestReplayedSignUpSparesTheAddressesOtherUser(t *testing.T) {
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: email})
+	limit := func(n int64) {
+		require.NoError(t, root.Limits().Set(t.Context(), "shop", notifyq.TenantLimits{Caps: notifyq.Caps{Users: n}}, op))
+	}
+	a.put(person("old", "old@example.com"))
+	limit(1)
+	a.signUp(`"tenant": "shop"`, newUsers(entry("ann", home, noNews)))
+	restore := a.backUp()
+	a.run(0)
+	a.unsubscribe("old@example.com", "news") // a replay needs an event
+
+	events := a.received()
+	restore()
+	replayTwice(t, root, events)
+	a.run(0)
+	require.Empty(t, a.reached(home))
+
+	limit(2)
+	a.put(person("bob", home))
+	require.Equal(t, []string{"bob"}, a.reached(home, "bob"))
 }

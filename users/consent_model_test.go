@@ -430,7 +430,8 @@ func TestChoicesAgreeWithTheModel(t *testing.T) {
 	t.Parallel()
 	const perSchema = 10
 
-	for first := 0; first < level.Size(30, 1000); first += perSchema {
+	// The seed 544 has found a missing event.
+	for first := level.Size(530, 0); first < level.Size(550, 1000); first += perSchema {
 		t.Run(fmt.Sprint(first), func(t *testing.T) {
 			t.Parallel()
 			a, _, root := newRestorableTenants(t)

@@ -290,15 +290,16 @@ func (c *Client) updateContactSuppressions(
 			continue
 		}
 
-		if sameCategory && entry.Address != "" {
-			announce = false // the removal has its own event
+		hasOwnEvent := sameCategory && entry.Address != ""
+		if hasOwnEvent && entry.Channel == string(contact.channel) { // a subchannel's opt-out was announced separately
+			announce = false
 		}
 
 		_, err := c.store.RemoveSuppressions(ctx, q, store.Removal{
 			SuppressionFilter: store.SuppressionFilter{ID: entry.ID},
 			Seen:              entry.ChosenAt(), // an open transaction may be repeating the opt-out
 			Event:             c.base.ReportEvents,
-			Silent:            shared || !sameCategory || announce,
+			Silent:            shared || !sameCategory || (announce && !hasOwnEvent),
 		})
 		if err != nil {
 			return false, err

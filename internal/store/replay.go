@@ -110,7 +110,8 @@ func (s *Store) writeSuppressionChanges(ctx context.Context, q Querier, entries 
 	return s.WriteRestoreEvents(ctx, q, func(secret *Secret) []journal.Event {
 		var events []journal.Event
 		for _, entry := range entries {
-			if entry.Undeliverable() {
+			// A sign-up has no event, and a worker hashes a restored one again. A replayed hash would outlast it.
+			if entry.Undeliverable() || (entry.Code == codeSignUp && entry.isPreference()) {
 				continue
 			}
 
