@@ -18,7 +18,7 @@
 // lets one new event compete, so neither kind starves. A relay with a single endpoint claims only probes while the
 // circuit is open.
 //
-// A 429 does not open the circuit. It gives the endpoint a rate, and an event's first twenty use no attempt; see throttle.go.
+// A 429, 502 or 503 can give the endpoint a rate instead of opening the circuit; see throttle.go and refusals.go.
 //
 // # Topics
 //

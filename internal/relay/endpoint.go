@@ -270,10 +270,11 @@ func (e *endpoint) returnSlot(started, now time.Time) {
 	e.sendTime += (now.Sub(started) - e.sendTime) / sendTimeSmoothing
 }
 
-// recordResult records the result of a send, unless the event or the publisher is known to be at fault.
-func (e *endpoint) recordResult(event *Event, result Result, now time.Time) {
+// recordResult records the result of a send, unless the event or the publisher is known to be at fault. It reports whether the
+// result is a refusal, which lowers the rate instead of opening the circuit.
+func (e *endpoint) recordResult(event *Event, result Result, now time.Time) (refused bool) {
 	if result.Class == Permanent || result.Class == Panicked {
-		return
+		return false
 	}
 
 	e.mu.Lock()
@@ -292,19 +293,11 @@ func (e *endpoint) recordResult(event *Event, result Result, now time.Time) {
 			e.lastDueAt = now
 			e.sendTime = usualSendTime
 		}
-		return
+		return false
 	}
 
-	// A 429 lowers the rate instead of opening the circuit. It counts against the endpoint only if that accepts nothing, which the
-	// first 429 after an idle time does not show.
-	if result.throttled() {
-		e.throttle.recordRefused(event.ID, result.RetryAfter, now)
-		repeated := len(e.throttle.refused) == minEvents || event.Throttles >= freeThrottles
-		if repeated && now.Sub(e.throttle.acceptedAt) > acceptsFor {
-			e.atFault = true
-			e.countFailure(now)
-		}
-		return
+	if e.recordRefusal(event, result, now) {
+		return true
 	}
 
 	wait := result.RetryAfter
@@ -325,6 +318,7 @@ func (e *endpoint) recordResult(event *Event, result Result, now time.Time) {
 
 	e.countFailure(now)
 	e.gone = e.gone || result.Class == Gone
+	return false
 }
 
 func (e *endpoint) countFailure(now time.Time) {

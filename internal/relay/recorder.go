@@ -25,7 +25,7 @@ type outcome struct {
 	delay      time.Duration
 	parkReason string            // the reason, if the event is parked
 	unsent     bool              // the failure was counted already
-	throttled  bool              // the failure is a 429 that uses no attempt
+	throttled  bool              // the failure is a refusal that uses no attempt
 	disabled   store.EndpointKey // the disabled endpoint that the event waits for, if any
 	why        string            // the reason for a release
 

@@ -100,7 +100,7 @@ type Result struct {
 	RetryAfter time.Duration
 	Overloaded bool // the endpoint needs fewer requests, whatever the event
 
-	// Status is the HTTP status, or 0 if there was no response. The outbox's relay knows it only with Overloaded.
+	// Status is the HTTP status, or 0 if there was no response. The outbox's relay knows only 429 and 502 to 504.
 	Status int
 
 	// Response is the start of a failure's body, as clean as Error and without secrets. It may quote the request's body, so Error

@@ -211,8 +211,10 @@ func (r *Relay) recordResult(event *Event, result Result) {
 	if responded && r.inFlight.resume(event.startedAt) {
 		r.log.Info("relay.publisher_available")
 	}
+
+	refused := false
 	if ep != nil {
-		ep.recordResult(event, result, time.Now())
+		refused = ep.recordResult(event, result, time.Now())
 		r.endpoints.watch(ep)
 	} else if !r.cfg.Tenants {
 		r.failing.recordResult(event, result.Class, time.Now())
@@ -225,7 +227,7 @@ func (r *Relay) recordResult(event *Event, result Result) {
 		}
 	case result.Class == Gone && ep != nil:
 		r.disableEndpoint(event, ep)
-	case result.throttled() && ep != nil:
+	case refused:
 		r.endpoints.requestLease(ep)
 		r.record(r.countThrottle(event, ep, result))
 	default:

@@ -3,7 +3,6 @@ package relay
 import (
 	"context"
 	"maps"
-	"net/http"
 	"slices"
 	"time"
 
@@ -16,19 +15,17 @@ import (
 
 // Suppose that an endpoint accepts 20 requests a second and answers 429 to the rest:
 //
-//  1. The first 429s give it a rate, which then rises and falls around 20. The refused events keep their attempts.
+//  1. Its refusals give it a rate, which then rises and falls around 20. The refused events keep their attempts. refusals.go decides
+//     which responses count.
 //  2. The relay claims only what that rate lets it start within paceAhead. Each send sleeps until its start, so that the time of a
 //     claim does not disturb the spacing.
-//  3. The relay takes the endpoint's pacing lease. Any other relay that gets a 429 stops sending until that lease ends.
+//  3. The relay takes the endpoint's pacing lease. Any other relay that gets a refusal stops sending until that lease ends.
 //
 // Without the lease, the requests of two relays collide at a receiver that allows no burst, and both rates fall towards zero.
 // The lease is only a hint. Claims still decide who sends an event.
 
 const (
-	// freeThrottles is how many 429s an event can get without using an attempt. It is limited, because nothing else ends an event
-	// whose receiver always answers 429.
-	freeThrottles = 20
-	// The backoff after these is between minThrottleDelay and maxThrottleDelay, and adds up to about eight minutes.
+	// The backoff after a refusal that uses no attempt. For freeThrottles, it adds up to about eight minutes.
 	minThrottleDelay = time.Second
 	maxThrottleDelay = time.Minute
 
@@ -48,11 +45,10 @@ const (
 	pacingInterval = 50 * time.Millisecond
 )
 
-func (r Result) throttled() bool { return r.Status == http.StatusTooManyRequests }
-
-// throttle spaces one relay's sends to an endpoint that answers 429. The zero value has no limit.
+// throttle spaces one relay's sends to an endpoint that refuses requests. The zero value has no limit.
 type throttle struct {
 	breaker.AdaptiveRate
+	refusals
 	nextAt      time.Time // the next free start
 	pausedUntil time.Time
 	leasedUntil time.Time // when this relay's pacing lease ends
@@ -121,6 +117,7 @@ func (t *throttle) recordAccepted(now time.Time) {
 	t.acceptedAt = now
 	t.raiseNewRate(now)
 	t.refused = t.refused[:0]
+	t.easePressure()
 
 	// The start that follows a long gap would not notice that the rate has risen.
 	if t.Gap() < paceAhead && t.nextAt.Sub(now) > 2*paceAhead {
@@ -128,17 +125,26 @@ func (t *throttle) recordAccepted(now time.Time) {
 	}
 }
 
-// recordRefused records a 429. A Retry-After may concern only its event, so it pauses the endpoint only after several events were
-// refused in a row. One second is the least that the header can say, and is left to the rate. Pausing for it would waste a quarter
-// of what a limit per second allows.
-func (t *throttle) recordRefused(event uuid.UUID, retryAfter time.Duration, now time.Time) {
+// lowerRate may also start one.
+func (t *throttle) lowerRate(retryAfter time.Duration, now time.Time) {
 	wasActive := t.Active()
 	t.Refuse(now)
 	if !wasActive && t.Active() {
 		t.startsLow = retryAfter <= time.Second
 		t.raiseNewRate(now)
 	}
+}
 
+func (t *throttle) removeRate() {
+	t.AdaptiveRate = breaker.AdaptiveRate{}
+	t.nextAt = time.Time{}
+	t.calmGap = 0
+}
+
+// recordRefused notes a refused event. A Retry-After may concern only its event, so it pauses the endpoint only after several events
+// were refused in a row. One second is the least that the header can say, and is left to the rate. Pausing for it would waste a
+// quarter of what a limit per second allows.
+func (t *throttle) recordRefused(event uuid.UUID, retryAfter time.Duration, now time.Time) {
 	if len(t.refused) < minEvents && !slices.Contains(t.refused, event) {
 		t.refused = append(t.refused, event)
 	}
@@ -158,13 +164,13 @@ func (t *throttle) raiseNewRate(now time.Time) {
 
 func (t *throttle) pause(until time.Time) { t.pausedUntil = later(t.pausedUntil, until) }
 
-// throttleDelay returns the backoff after an event's nth 429 that used no attempt.
+// throttleDelay returns the backoff after an event's nth refusal that used no attempt.
 func throttleDelay(n int, retryAfter time.Duration, random float64) time.Duration {
 	backoff := timing.BackoffTo(maxThrottleDelay, n, random)
 	return max(backoff, minThrottleDelay, min(retryAfter, maxRetryAfter))
 }
 
-// countThrottle is countFailure for a 429.
+// countThrottle is countFailure for a refusal.
 func (r *Relay) countThrottle(e *Event, ep *endpoint, result Result) outcome {
 	if e.Throttles >= freeThrottles {
 		return r.countFailure(e, ep, result)
@@ -200,7 +206,7 @@ func (e *endpoint) isPaused(now time.Time) bool {
 	return now.Before(e.throttle.pausedUntil)
 }
 
-// neededLease returns the length of the pacing lease to ask for after a 429, or 0 if none is needed. The lease covers a pause, so
+// neededLease returns the length of the pacing lease to ask for after a refusal, or 0 if none is needed. The lease covers a pause, so
 // that the other relays keep it too.
 func (e *endpoint) neededLease(now time.Time) time.Duration {
 	e.mu.Lock()
@@ -223,9 +229,10 @@ func (e *endpoint) noteLease(held bool, until time.Time) {
 		return
 	}
 	e.throttle.pause(until)
+	e.throttle.refusingSince = time.Time{} // the holder may be succeeding
 }
 
-// requestLease follows a 429.
+// requestLease follows a refusal.
 func (p *endpoints) requestLease(ep *endpoint) {
 	p.mu.Lock()
 	p.refusing[ep.info.key()] = ep
@@ -234,7 +241,7 @@ func (p *endpoints) requestLease(ep *endpoint) {
 	signal(p.refused)
 }
 
-// pacingLoop takes the pacing leases of the endpoints that answer 429.
+// pacingLoop takes the pacing leases of the endpoints that refuse requests.
 func (p *endpoints) pacingLoop(ctx context.Context) {
 	for {
 		select {
@@ -243,7 +250,7 @@ func (p *endpoints) pacingLoop(ctx context.Context) {
 		case <-p.refused:
 		}
 
-		// After an error, the next 429 asks again.
+		// After an error, the next refusal asks again.
 		if err := p.takeLeases(ctx); err != nil && ctx.Err() == nil {
 			p.relay.log.Warn("relay.endpoints_failed", "error", store.Describe(err))
 		}

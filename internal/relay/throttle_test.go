@@ -53,6 +53,8 @@ type fleet struct {
 	simulation
 	style      claimStyle
 	accepts    limiter
+	status     int               // of a refusal
+	stubborn   func(*Event) bool // if set, it selects the events that are always refused
 	retryAfter time.Duration
 	random     *rand.Rand
 	relays     []*fleetRelay
@@ -70,6 +72,8 @@ type fleet struct {
 
 	requests   int
 	finishedAt time.Time // when an event was last accepted
+
+	longestWait time.Duration // of an accepted event
 }
 
 type fleetRelay struct {
@@ -81,7 +85,7 @@ type fleetRelay struct {
 }
 
 func newFleet(style claimStyle, relays int, accepts limiter, retryAfter time.Duration) *fleet {
-	f := &fleet{style: style, accepts: accepts, retryAfter: retryAfter, random: rand.New(rand.NewPCG(1, 2))}
+	f := &fleet{style: style, accepts: accepts, status: 429, retryAfter: retryAfter, random: rand.New(rand.NewPCG(1, 2))}
 	f.claimTime = 5 * time.Millisecond
 	f.requestTime = 3 * time.Millisecond
 	f.responseTime = 10 * time.Millisecond
@@ -102,7 +106,9 @@ func newFleet(style claimStyle, relays int, accepts limiter, retryAfter time.Dur
 
 func (f *fleet) add(events int) {
 	for range events {
-		f.backlog = append(f.backlog, f.event())
+		e := f.event()
+		e.CreatedAt = f.now
+		f.backlog = append(f.backlog, e)
 	}
 }
 
@@ -219,7 +225,7 @@ func (f *fleet) request(r *fleetRelay, e *Event) {
 
 	f.after(f.requestTime, func() {
 		f.requests++
-		accepted := f.accepts(f.now)
+		accepted := (f.stubborn == nil || !f.stubborn(e)) && f.accepts(f.now)
 		f.after(f.responseTime, func() {
 			end()
 			f.conclude(r, e, accepted)
@@ -233,10 +239,17 @@ func (f *fleet) conclude(r *fleetRelay, e *Event, accepted bool) {
 		r.ep.recordResult(e, Result{Class: Accepted}, f.now)
 		f.published++
 		f.finishedAt = f.now
+		f.longestWait = max(f.longestWait, f.now.Sub(e.CreatedAt))
 		return
 	}
 
-	r.ep.recordResult(e, Result{Class: Rejected, Status: 429, RetryAfter: f.retryAfter}, f.now)
+	result := Result{Class: Rejected, Status: f.status, Overloaded: f.status != 503, RetryAfter: f.retryAfter}
+	if refused := r.ep.recordResult(e, result, f.now); !refused {
+		e.Failures++
+		f.release(r, e, []time.Duration{5 * time.Second, 5 * time.Minute}[min(e.Failures-1, 1)])
+		return
+	}
+
 	f.after(pacingInterval/2, func() { f.takeLease(r) })
 	if e.Throttles == freeThrottles {
 		return // it uses an attempt, and waits for the retry schedule

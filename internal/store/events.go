@@ -148,7 +148,7 @@ type ClaimedEvent struct {
 	ClaimedAt time.Time
 	Due       Cursor
 	Failures  int32
-	Throttles int16            // the 429s that used no attempt
+	Throttles int16            // the refusals that used no attempt
 	Delivery  *ClaimedDelivery // set by ClaimDeliveries
 
 	own bool // notifyq wrote it

@@ -44,8 +44,8 @@
 //	invalid topic or headers                           permanent
 //
 // Retry-After may be whole seconds or an HTTP date, which is compared with the response's Date header. Invalid, past
-// and repeated values are ignored. The relay's backoff is always the minimum delay. A run of 502 or 504
-// responses pauses the endpoint even without Retry-After. A 429 lowers the endpoint's rate, and an event's first 20 use no attempt.
+// and repeated values are ignored. The relay's backoff is always the minimum delay. A run of 504 responses pauses
+// the endpoint even without Retry-After. Many 429, 502 or 503 responses lower its rate, and an event's first few use no attempt.
 //
 // After a 2xx, the publisher drains up to 64 KB of the body to reuse the connection; read errors do not affect the
 // outcome. For other statuses it keeps the first 4 KB, redacted, in an [AnswerError], and closes idle connections if

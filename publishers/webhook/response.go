@@ -1,6 +1,7 @@
 package webhook
 
 import (
+	"net/http"
 	"time"
 
 	"github.com/notifyq/notifyq"
@@ -30,15 +31,15 @@ func (e *AnswerError) Error() string {
 	return text
 }
 
-// overloadError marks the responses after which Standard Webhooks recommends throttling.
+// overloadError marks the responses that may ask for fewer requests.
 type overloadError struct {
 	error
 	status int
 }
 
-func (e overloadError) Unwrap() error  { return e.error }
-func (overloadError) Overloaded() bool { return true }
-func (e overloadError) Status() int    { return e.status }
+func (e overloadError) Unwrap() error    { return e.error }
+func (e overloadError) Overloaded() bool { return webhookhttp.Status(e.status).IsOverloaded() }
+func (e overloadError) Status() int      { return e.status }
 
 // classifyRefusal returns the error for a response that is not a 2xx.
 func (p *Publisher) classifyRefusal(req *signedRequest, response notifyq.WebhookResponse) error {
@@ -56,7 +57,7 @@ func (p *Publisher) classifyRefusal(req *signedRequest, response notifyq.Webhook
 		return notifyq.Gone(err)
 	}
 
-	if status.IsOverloaded() {
+	if status.IsOverloaded() || status == http.StatusServiceUnavailable {
 		err = overloadError{error: err, status: response.Status}
 	}
 	if !status.IsUnknown() {

@@ -54,7 +54,7 @@ func TestStatusDecidesOutcome(t *testing.T) {
 				continue
 			}
 			var overload interface{ Overloaded() bool }
-			require.Equal(t, code == 429 || code == 502 || code == 504, errors.As(err, &overload), code)
+			require.Equal(t, code == 429 || code == 502 || code == 504, errors.As(err, &overload) && overload.Overloaded(), code)
 			var response *AnswerError
 			require.ErrorAs(t, err, &response)
 			require.Equal(t, AnswerError{Status: code}, *response)

@@ -190,7 +190,7 @@ func mailServerKnowsNoSender(t *testing.T) {
 func receiverIsUnavailable(t *testing.T) {
 	receiver := newReceiver(t)
 	s := assemble(t, 1, append(receiver.settings(), "BASE_RETRY_DELAY_MS=200", "MAX_RETRY_DELAY_MS=400")...)
-	receiver.fail(http.StatusServiceUnavailable)
+	receiver.fail(http.StatusInternalServerError)
 	// The circuit opens only when three events fail. An event that is alone for longer uses its attempts, as it should.
 	answer := receiver.hold()
 	ids := s.as(shop).mails(5)

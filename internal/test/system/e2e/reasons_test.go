@@ -61,10 +61,10 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 			return c.schedule("behind", on("NARROW"))
 		}, `PENDING: the job is due and queued behind 1 other in its channel, counting .+ skipped\. If this takes too long, add workers or increase their concurrency\.`},
 		{"event_waiting", func() job {
-			receiver.fail(http.StatusServiceUnavailable)
+			receiver.fail(http.StatusInternalServerError)
 			defer until(t, "the event has failed", func() bool { return brief.logged("webhook.failed", "") == 1 })
 			return c.schedule("untold", on("BRIEF"))
-		}, `Also: The job's event is still pending after 1 failure\. The next attempt is at ` + later + `\. Last error: ".*503.*"\. Check the webhook endpoint or message broker\.`},
+		}, `Also: The job's event is still pending after 1 failure\. The next attempt is at ` + later + `\. Last error: ".*500.*"\. Check the webhook endpoint or message broker\.`},
 		{"failed", func() job {
 			receiver.fail(0)
 			second = held("BRIEF")
@@ -120,9 +120,9 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 			return c.schedule("eve@example.com")
 		}, `FAILED: the provider permanently rejected the job at ` + when + `\. Last error: ".*400.*"\. If the recipient or payload is wrong, .+: notifyq redrive \S+`},
 		{"event_parked", func() job {
-			receiver.fail(http.StatusServiceUnavailable)
+			receiver.fail(http.StatusInternalServerError)
 			return c.schedule("parked")
-		}, `Also: The job's event was parked at ` + when + ` after 1 failure\. Last error: ".*503.*"\. Redrive the event once its destination has recovered: notifyq events redrive \S+`},
+		}, `Also: The job's event was parked at ` + when + ` after 1 failure\. Last error: ".*500.*"\. Redrive the event once its destination has recovered: notifyq events redrive \S+`},
 		{"receiver_disabled", func() job {
 			receiver.fail(http.StatusGone)
 			return c.schedule("disabled")

@@ -179,7 +179,7 @@ func TestCorrectedEndpointGetsItsPendingDeliveriesNow(t *testing.T) {
 		{URL: h.url + "/moved"},
 		{Headers: map[string]string{"Authorization": "Bearer a"}},
 	} {
-		h.status.Store(http.StatusServiceUnavailable)
+		h.status.Store(http.StatusInternalServerError)
 		h.burst("acme", events, "{}")
 		require.Eventually(t, func() bool {
 			return h.count("@webhook_deliveries where failure_count > 0 and published_at is null") >= 10 &&

@@ -187,7 +187,7 @@ func TestSystemOpenCircuitOfATenantsEndpointUsesFewAttempts(t *testing.T) {
 	h := newHookFixture(t)
 	h.offer(invoicePaid)
 	h.cfg.Relay.Retry = notifyq.RetryPolicy{BaseDelay: time.Hour}
-	h.status.Store(http.StatusBadGateway)
+	h.status.Store(http.StatusGatewayTimeout)
 	h.create("acme", "crm", invoicePaid)
 	h.burst("acme", 300, `{"a":1}`)
 

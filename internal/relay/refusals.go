@@ -1,0 +1,105 @@
+package relay
+
+import (
+	"net/http"
+	"time"
+)
+
+// Not every refusal asks for a lower rate. Suppose that a receiver always answers 429 to one event in 20:
+//
+//  1. An event's first refusal adds to the endpoint's pressure, and each success takes from it. Only full pressure starts a rate, so
+//     this endpoint gets none.
+//  2. If a burst has started one, only an event's first two refusals lower it. Its retries would otherwise outnumber the successes.
+//  3. If the rate falls far although there is no pressure, slowing down does not help, and the rate is removed.
+//
+// A small receiver or its proxy answers 502 or 503 instead. So does one that is down. These therefore count as refusals only until
+// the endpoint has refused everything for outageAfter. The circuit then takes over.
+
+const (
+	// freeThrottles is how many refusals an event can get without using an attempt. It is limited, because nothing else ends an event
+	// whose receiver always answers 429.
+	freeThrottles = 20
+	// freeOverloads is that limit for a 502 or 503. It is lower, because a 502 can follow a request that was handled.
+	freeOverloads = 5
+
+	fullPressure = 8
+	// tellingRefusals is how many refusals of an event say something about the rate.
+	tellingRefusals = 2
+	// uselessSlowdown is the factor by which a rate may fall without pressure.
+	uselessSlowdown = 4
+	outageAfter     = time.Minute
+)
+
+// refusals is the part of a throttle that decides whether a rate helps.
+type refusals struct {
+	pressure      int
+	calmGap       time.Duration // of the highest rate with at most half pressure; 0 after full pressure
+	refusingSince time.Time     // zero after a success
+	refusedAt     time.Time
+}
+
+// recordRefusal records a failure that asks for fewer requests. It reports false for any other.
+func (e *endpoint) recordRefusal(event *Event, result Result, now time.Time) bool {
+	t := &e.throttle
+	switch result.Status {
+	case http.StatusTooManyRequests:
+	case http.StatusBadGateway, http.StatusServiceUnavailable:
+		if e.circuit.open || t.showsOutage(now) {
+			t.removeRate()
+			return false
+		}
+		if event.Throttles >= freeOverloads {
+			return false
+		}
+	default:
+		return false
+	}
+
+	if event.Throttles == 0 {
+		t.addPressure()
+	}
+	if event.Throttles < tellingRefusals && (t.Active() || t.pressure == fullPressure) {
+		t.lowerRate(result.RetryAfter, now)
+	}
+	t.recordRefused(event.ID, result.RetryAfter, now)
+
+	// A 429 counts against the endpoint only if that accepts nothing, which the first one after an idle time does not show.
+	repeated := len(t.refused) == minEvents || event.Throttles >= freeThrottles
+	if result.Status == http.StatusTooManyRequests && repeated && now.Sub(t.acceptedAt) > acceptsFor {
+		e.atFault = true
+		e.countFailure(now)
+	}
+	return true
+}
+
+// showsOutage notes a 502 or 503. After an idle time, the outage is measured anew.
+func (r *refusals) showsOutage(now time.Time) bool {
+	if r.refusingSince.IsZero() || now.Sub(r.refusedAt) > outageAfter {
+		r.refusingSince = now
+	}
+	r.refusedAt = now
+	return now.Sub(r.refusingSince) >= outageAfter
+}
+
+func (r *refusals) addPressure() {
+	r.pressure = min(r.pressure+1, fullPressure)
+	if r.pressure == fullPressure {
+		r.calmGap = 0
+	}
+}
+
+// easePressure follows a success.
+func (t *throttle) easePressure() {
+	t.refusingSince = time.Time{}
+	t.pressure = max(t.pressure-1, 0)
+	if t.pressure > fullPressure/2 {
+		return
+	}
+
+	switch gap := t.Gap(); {
+	case t.calmGap == 0 || gap < t.calmGap:
+		t.calmGap = gap
+	case t.pressure == 0 && gap > uselessSlowdown*t.calmGap:
+		t.removeRate()
+	}
+}
