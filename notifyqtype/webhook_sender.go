@@ -67,6 +67,9 @@ type WebhookMessage struct {
 	// Secrets is for a header that can list several signatures. It has the new and the old secret during an overlap, and otherwise one.
 	Secrets []string `json:"-"`
 
+	// Signature is the value of the header webhook-signature, for a receiver that reads it under another name.
+	Signature string `json:"-"`
+
 	// Body is the exact body of the request. It must not be modified.
 	Body []byte
 }

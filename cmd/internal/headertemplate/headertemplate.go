@@ -42,6 +42,7 @@ type fields struct {
 	Time       time.Time
 	Secret     string
 	Secrets    []string
+	Signature  string
 	Body       string
 }
 
@@ -131,6 +132,7 @@ var sample = fields{
 	Time:       time.Unix(1767225600, 0).UTC(),
 	Secret:     "sample",
 	Secrets:    []string{"sample"},
+	Signature:  "v1,c2FtcGxl",
 	Body:       `{"invoice":17}`,
 }
 
@@ -163,7 +165,7 @@ func parseLine(number int, text string) (line, error) {
 }
 
 var errRender = errors.New("must use only the fields Tenant, Endpoint, EndpointID, URL, EventID, Topic, Timestamp, Time, Secret, " +
-	`Secrets and Body, and call hmac with strings, as in hmac "sha256" .Secret .Body`)
+	`Secrets, Signature and Body, and call hmac with strings, as in hmac "sha256" .Secret .Body`)
 
 func (l line) render(f *fields) (string, error) {
 	var value strings.Builder
@@ -202,6 +204,7 @@ func (h *Headers) Render(_ context.Context, m notifyq.WebhookMessage) (map[strin
 		Time:       m.Time,
 		Secret:     m.Secret,
 		Secrets:    m.Secrets,
+		Signature:  m.Signature,
 		Body:       string(m.Body),
 	})
 }

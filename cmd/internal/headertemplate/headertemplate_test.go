@@ -22,15 +22,17 @@ func TestTemplatesGiveTheCommonSchemes(t *testing.T) {
 		Stripe-Signature: t={{.Timestamp}}{{range .Secrets}},v1={{hmac "sha256" . $.Timestamp "." $.Body | hex}}{{end}}
 		X-Event: {{.Topic}} at {{.Time.Format "15:04"}}
 		X-Joined: {{hmac "sha1" .Secret .Timestamp "\n" .Body | hex | len}}
+		svix-signature: {{.Signature}}
 		X-Plan: {{if eq .Tenant "bolt"}}old{{end}}`)
 	require.NoError(t, err)
 
 	headers, err := h.Render(t.Context(), notifyq.WebhookMessage{
-		Topic:   "invoice.paid",
-		Time:    time.Unix(1767225600, 0).UTC(),
-		Secret:  "old",
-		Secrets: []string{"new", "old"},
-		Body:    []byte(`{"a":"<é>"}`),
+		Topic:     "invoice.paid",
+		Time:      time.Unix(1767225600, 0).UTC(),
+		Secret:    "old",
+		Secrets:   []string{"new", "old"},
+		Signature: "v1,YQ== v1,Yg==",
+		Body:      []byte(`{"a":"<é>"}`),
 	})
 	require.NoError(t, err)
 	require.Equal(t, map[string]string{
@@ -40,9 +42,10 @@ func TestTemplatesGiveTheCommonSchemes(t *testing.T) {
 		"X-Long":                "vRu7+3qCi+hsm3GwOmpUauD15LnA7d0oL4HctkQDxIYkyb5vi1N4JNPQcBcgLUuXvAYyeq6RXdPevT7Q3P2PXw==",
 		"Stripe-Signature": "t=1767225600,v1=0161eb073ae8a3d7a36b7277f9647604a8f9f554b27a05a18c33e4531ed6ce51" +
 			",v1=9f5e1ca702f70c73e0eff2e3d643e1f0aaf037350d96410996271da707568f4b",
-		"X-Event":  "invoice.paid at 00:00",
-		"X-Joined": "40",
-		"X-Plan":   "",
+		"X-Event":        "invoice.paid at 00:00",
+		"X-Joined":       "40",
+		"svix-signature": "v1,YQ== v1,Yg==",
+		"X-Plan":         "",
 	}, headers)
 }
 

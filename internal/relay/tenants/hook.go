@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/spawn"
 	"github.com/notifyq/notifyq/internal/relay"
 	"github.com/notifyq/notifyq/internal/wire/eventheader"
+	"github.com/notifyq/notifyq/internal/wire/signature"
 	"github.com/notifyq/notifyq/internal/wire/webhookhttp"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
@@ -27,7 +30,7 @@ const (
 
 var (
 	errHookTimeout = errors.New("the hook did not return in time")
-	errHookStuck   = errors.New("too many calls of the hook have not returned")
+	errHookStuck   = errors.New("too many of the tenant's calls of the hook have not returned")
 )
 
 // hook calls the application's function on another goroutine. If the function blocked or ended the sending goroutine, the relay
@@ -37,16 +40,42 @@ type hook struct {
 	guard   guard.Hook
 	timeout time.Duration // leaves most of the attempt's time to the endpoint
 
-	running    atomic.Int64 // includes the calls that have timed out
-	maxRunning int64
+	stuck stuckCalls
+}
+
+// stuckCalls counts the calls that have timed out and not returned. Their goroutines cannot be stopped.
+type stuckCalls struct {
+	limit int
+
+	mu       sync.Mutex
+	total    int
+	byTenant map[string]int
+}
+
+func (s *stuckCalls) add(tenant string, n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.total += n
+	s.byTenant[tenant] += n
+	if s.byTenant[tenant] == 0 {
+		delete(s.byTenant, tenant)
+	}
+}
+
+// allows applies the limit only to the tenants that have filled an endpoint's slots, so that they do not stop the others.
+func (s *stuckCalls) allows(tenant string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.total < s.limit || s.byTenant[tenant] < min(endpointConcurrency, s.limit)
 }
 
 func newHook(headers HeadersFunc, log *slog.Logger, cfg *relay.Config, done <-chan struct{}) *hook {
 	return &hook{
-		headers:    headers,
-		guard:      guard.Hook{Name: "TenantWebhooks.Headers", Log: log, Goroutines: spawn.NewPool(done)},
-		timeout:    min(maxHookTime+cfg.Margin, cfg.Timeout/4),
-		maxRunning: 2 * int64(cfg.Concurrency),
+		headers: headers,
+		guard:   guard.Hook{Name: "TenantWebhooks.Headers", Log: log, Goroutines: spawn.NewPool(done)},
+		timeout: min(maxHookTime+cfg.Margin, cfg.Timeout/4),
+		stuck:   stuckCalls{limit: 2 * cfg.Concurrency, byTenant: map[string]int{}},
 	}
 }
 
@@ -67,27 +96,33 @@ func (h *hook) addHeaders(ctx context.Context, r *request) bool {
 
 func (r *request) message() notifyqtype.WebhookMessage {
 	return notifyqtype.WebhookMessage{
-		Endpoint: r.delivery.Endpoint.WebhookEndpoint,
-		EventID:  r.delivery.EventID,
-		Topic:    r.Topic,
-		Time:     r.At,
-		Secret:   r.secrets[len(r.secrets)-1],
-		Secrets:  slices.Clone(r.secrets),
-		Body:     r.Body,
+		Endpoint:  r.delivery.Endpoint.WebhookEndpoint,
+		EventID:   r.delivery.EventID,
+		Topic:     r.Topic,
+		Time:      r.At,
+		Secret:    r.secrets[len(r.secrets)-1],
+		Secrets:   slices.Clone(r.secrets),
+		Signature: strings.Join(r.header[signature.HeaderSignature], " "),
+		Body:      r.Body,
 	}
 }
 
 func (h *hook) call(ctx context.Context, m notifyqtype.WebhookMessage) (map[string]string, error) {
-	if h.running.Add(1) > h.maxRunning {
-		h.running.Add(-1)
+	tenant := m.Endpoint.Tenant
+	if !h.stuck.allows(tenant) {
 		return nil, errHookStuck
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, h.timeout)
 	defer cancel()
 
+	var ended atomic.Bool // the call or the wait for it
 	headers, err := guard.Go(h.guard, func() (map[string]string, error) {
-		defer h.running.Add(-1)
+		defer func() {
+			if ended.Swap(true) {
+				h.stuck.add(tenant, -1)
+			}
+		}()
 
 		headers, err := h.headers(ctx, m)
 		if err != nil {
@@ -95,6 +130,10 @@ func (h *hook) call(ctx context.Context, m notifyqtype.WebhookMessage) (map[stri
 		}
 		return checkHeaders(headers)
 	}).Wait(ctx)
+	if !ended.Swap(true) {
+		h.stuck.add(tenant, 1)
+	}
+
 	if errors.Is(err, context.DeadlineExceeded) {
 		return nil, errHookTimeout
 	}

@@ -97,3 +97,33 @@ func TestHookThatHangsTakesALimitedNumberOfGoroutines(t *testing.T) {
 		require.Equal(t, 3, strings.Count(logged, errHookStuck.Error()))
 	})
 }
+
+func TestHookThatHangsForOneTenantStopsNoOther(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		release := make(chan struct{})
+		headers := func(_ context.Context, m notifyqtype.WebhookMessage) (map[string]string, error) {
+			if m.Topic == "hangs" {
+				<-release
+			}
+			return nil, nil
+		}
+		h := newHook(headers, slog.New(slog.DiscardHandler), &relay.Config{Timeout: time.Minute, Concurrency: 10}, t.Context().Done())
+		call := func(tenant, topic string) error {
+			_, err := h.call(t.Context(), notifyqtype.WebhookMessage{Endpoint: notifyqtype.WebhookEndpoint{Tenant: tenant}, Topic: topic})
+			return err
+		}
+
+		for range 20 {
+			require.ErrorIs(t, call("acme", "hangs"), errHookTimeout)
+		}
+		require.ErrorIs(t, call("acme", "works"), errHookStuck)
+		require.ErrorIs(t, call("bolt", "hangs"), errHookTimeout)
+		require.NoError(t, call("bolt", "works"))
+
+		close(release)
+		synctest.Wait()
+		require.NoError(t, call("acme", "works"))
+		require.Empty(t, h.stuck.byTenant)
+	})
+}
