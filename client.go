@@ -311,6 +311,7 @@ func (cfg *ClientConfig) newBase(pool *pgxpool.Pool) action.Client {
 	if webhooks := cfg.TenantWebhooks; webhooks != nil {
 		base.WebhookTopics = slices.Clone(webhooks.Topics)
 		base.WebhookBody = webhooks.Body
+		base.HasWebhookHook = webhooks.Headers != nil
 		base.CheckWebhookURL = webhooks.Sender.CheckURL
 	}
 	return base

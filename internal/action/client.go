@@ -58,6 +58,7 @@ type Client struct {
 	WebhookTopics   topics.Offer
 	WebhookBody     notifyqtype.WebhookBody
 	CheckWebhookURL func(url string) error
+	HasWebhookHook  bool // TenantWebhooks.Headers is set
 
 	// What sibling packages have added; see core.ClientStages.
 	Templates       core.Templates

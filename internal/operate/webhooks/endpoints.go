@@ -44,8 +44,8 @@ func Create(
 		ValidationErr: cmp.Or(
 			checkConfigured(c),
 			checkEndpointName(name),
-			action.CheckName("URL", s.URL, maxEndpointURLBytes),
 			settingsErr,
+			action.CheckName("URL", s.URL, maxEndpointURLBytes),
 			checkFilter(c, s.Events, nil),
 		),
 		Run: func(q store.Querier) (notifyqtype.WebhookEndpoint, error) {

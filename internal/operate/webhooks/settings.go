@@ -5,6 +5,7 @@ package webhooks
 import (
 	"cmp"
 	"encoding/base64"
+	"fmt"
 	"maps"
 	"net/url"
 	"strings"
@@ -13,8 +14,10 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/action"
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/internal/wire/eventheader"
+	"github.com/notifyq/notifyq/internal/wire/signature"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
@@ -45,7 +48,7 @@ func checkEndpointName(name string) error {
 
 // parseSettings checks the settings that are set, except the filter. It turns a login in the URL into a header.
 func parseSettings(c *action.Client, s notifyqtype.WebhookSettings) (notifyqtype.WebhookSettings, error) {
-	if err := cmp.Or(checkSecret(s.Secret), CheckBody("Body", s.Body)); err != nil {
+	if err := cmp.Or(checkSecret(c, s.Secret), CheckBody("Body", s.Body)); err != nil {
 		return s, err
 	}
 
@@ -63,10 +66,23 @@ func parseSettings(c *action.Client, s notifyqtype.WebhookSettings) (notifyqtype
 	return s, cmp.Or(checkConfigured(c), action.InvalidIf("Headers", eventheader.CheckEndpoint(s.Headers)))
 }
 
-// checkSecret refuses surrounding spaces. They may come from copying or be part of the key, so neither keeping nor trimming is safe.
-func checkSecret(text string) error {
-	if secret.Trim(text) != text {
+// assignment matches a line of an environment file. The padding of base64 has nothing after it.
+var assignment = lazyregexp.New(`^(export +)?[A-Z][A-Z0-9_]{2,} *= *[^=]`)
+
+// checkSecret refuses what may have come from copying. It may also be part of the key, so neither keeping nor removing it is safe.
+func checkSecret(c *action.Client, text string) error {
+	isPrivateKey := strings.HasPrefix(text, "whsk_") || strings.HasPrefix(text, "-----BEGIN ")
+	switch {
+	case secret.Trim(text) != text:
 		return action.Invalid("Secret", "must not start or end with white space or a byte order mark")
+	case secret.Clean(text) != text:
+		return action.Invalid("Secret", "must not have quotes around it")
+	case assignment.MatchString(text) || strings.Index(text, signature.SecretPrefix) > 0:
+		return action.Invalid("Secret", "must be only the secret, without NAME= or other text before it")
+	case strings.HasPrefix(text, "whpk_"):
+		return action.Invalid("Secret", "must not be a public Ed25519 key, which cannot sign")
+	case isPrivateKey && !c.HasWebhookHook:
+		return action.Invalid("Secret", "must not be an Ed25519 or other private key, because notifyq signs with HMAC; only the Go hook TenantWebhooks.Headers can use one")
 	}
 	return action.CheckText("Secret", text, maxSecretBytes)
 }
@@ -81,11 +97,8 @@ func CheckBody(field string, body notifyqtype.WebhookBody) error {
 
 // parseURL returns an allowed URL without its login, and the headers with that login. It does not modify headers.
 func parseURL(c *action.Client, text string, headers map[string]string) (string, map[string]string, error) {
-	if err := cmp.Or(checkConfigured(c), action.CheckName("URL", text, maxEndpointURLBytes)); err != nil {
+	if err := cmp.Or(checkConfigured(c), checkVisible(text), action.CheckName("URL", text, maxEndpointURLBytes)); err != nil {
 		return "", nil, err
-	}
-	if strings.ContainsFunc(text, unicode.IsSpace) {
-		return "", nil, action.Invalid("URL", "must not contain spaces")
 	}
 
 	u, err := url.Parse(text)
@@ -104,6 +117,19 @@ func parseURL(c *action.Client, text string, headers map[string]string) (string,
 	}
 
 	return text, headers, c.CheckWebhookURL(text)
+}
+
+// checkVisible refuses the characters that copying adds to a URL. The receiver would get them encoded, and answer 404.
+func checkVisible(text string) error {
+	for _, r := range text {
+		if unicode.IsSpace(r) {
+			return action.Invalid("URL", "must not contain spaces or line breaks; write a space as %20")
+		}
+		if unicode.In(r, unicode.Cf, unicode.Variation_Selector, unicode.Other_Default_Ignorable_Code_Point) {
+			return action.Invalid("URL", fmt.Sprintf("must not contain the invisible character %U", r))
+		}
+	}
+	return nil
 }
 
 func withLogin(headers map[string]string, login *url.Userinfo) (map[string]string, error) {

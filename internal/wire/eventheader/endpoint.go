@@ -1,6 +1,10 @@
 package eventheader
 
-import "slices"
+import (
+	"maps"
+	"slices"
+	"strings"
+)
 
 // Authorization is reserved in an event, but a tenant's endpoint may have it.
 const Authorization = "Authorization"
@@ -15,6 +19,8 @@ const (
 var reservedInEndpoint = slices.Concat(reservedInHook, []string{
 	"content-type", "webhook-id", "webhook-signature", "webhook-timestamp", "x-webhook-event-id", "x-webhook-topic",
 })
+
+var jsonTypes = []string{"application/json", "application/json; charset=utf-8", "application/json;charset=utf-8"}
 
 // CheckEndpoint is like Check, for the headers of a tenant's endpoint.
 func CheckEndpoint(headers map[string]string) string {
@@ -33,5 +39,11 @@ func CheckEndpoint(headers map[string]string) string {
 		return "must have at most 4096 bytes of names and values in total"
 	}
 
+	// Other senders' settings often repeat the type that is sent anyway.
+	headers = maps.Clone(headers)
+	maps.DeleteFunc(headers, func(name, value string) bool {
+		isJSON := slices.Contains(jsonTypes, strings.ToLower(value))
+		return isJSON && strings.EqualFold(name, ContentType)
+	})
 	return checkEach(headers, reservedInEndpoint, checkValue)
 }

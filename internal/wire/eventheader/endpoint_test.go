@@ -38,6 +38,13 @@ func TestEndpointMayHaveTenHeadersOfItsOwn(t *testing.T) {
 	}
 }
 
+func TestEndpointMayRepeatTheContentType(t *testing.T) {
+	t.Parallel()
+	assert.Empty(t, CheckEndpoint(map[string]string{"Content-Type": "application/json"}))
+	assert.Empty(t, CheckEndpoint(map[string]string{"content-type": "application/json; charset=UTF-8"}))
+	assert.NotEmpty(t, CheckEndpoint(map[string]string{"Content-Type": "application/x-www-form-urlencoded"}))
+}
+
 func TestHookMayPassOnAnyText(t *testing.T) {
 	t.Parallel()
 	assert.Empty(t, CheckHook(map[string]string{"X-Endpoint": "Büro", "Webhook-Signature": "a", "Cookie": "b", "Content-Type": ""}))
