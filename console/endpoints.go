@@ -60,6 +60,8 @@ func (r endpoint) Label() string {
 		return "disabled"
 	case !r.FailingSince.IsZero():
 		return "enabled, failing"
+	case r.SlowedDown:
+		return "enabled, slowed down"
 	default:
 		return "enabled"
 	}
@@ -70,11 +72,19 @@ func (r endpoint) Class() string {
 	switch {
 	case r.Disabled():
 		return "bad"
-	case !r.FailingSince.IsZero():
+	case !r.FailingSince.IsZero() || r.SlowedDown:
 		return "warn"
 	default:
 		return "good"
 	}
+}
+
+// Slowdown explains a lower rate. It is empty if there is none.
+func (r endpoint) Slowdown() string {
+	if !r.SlowedDown || r.Disabled() {
+		return ""
+	}
+	return "The receiver has been answering 429, 502 or 503, so events are sent more slowly. The rate rises as it accepts them."
 }
 
 // Streak formats the number of consecutive failures.

@@ -223,6 +223,23 @@ func TestPortalIgnoresTheOperatorsFields(t *testing.T) {
 }
 
 // openPortal checks the words.
+func TestPagesSayThatAnEndpointIsSlowedDown(t *testing.T) {
+	t.Parallel()
+	b, _ := openPortal(t, "invoice.paid")
+	b.addMyCRM("invoice.paid")
+
+	b.exec(`update @tenant_endpoints set paced_until = now() + interval '1 hour'`)
+	require.Contains(t, b.get(portalList), "slowed down")
+	require.Contains(t, b.get(portalCRM), "events are sent more slowly")
+
+	b.exec(`update @tenant_endpoints set paced_until = now()`)
+	require.NotContains(t, b.get(portalCRM), "slow")
+
+	operator := open(t, console.Options{})
+	operator.exec(`insert into @webhook_endpoints (name, target, paced_until) values ('default', 'a', now() + interval '1 hour')`)
+	require.Contains(t, operator.get("receivers"), "events are sent more slowly")
+}
+
 func TestPortalErrorsAreWrittenForCustomers(t *testing.T) {
 	t.Parallel()
 	b, _ := openPortal(t, "invoice.paid")

@@ -113,13 +113,7 @@ func (b backend) failingWebhooks(ctx context.Context, limit int) ([]webhook, err
 		list[i].query = webhookQuery(row.Tenant)
 		list[i].Tenant = row.Tenant
 		list[i].WebhookSettings = row.WebhookSettings
-		list[i].EndpointStatus = notifyq.EndpointStatus{
-			Name:         row.Name,
-			Failures:     row.Failures,
-			FailingSince: row.FailingSince,
-			DisabledAt:   row.DisabledAt,
-			Reason:       row.Reason,
-		}
+		list[i].EndpointStatus = row.EndpointStatus
 	}
 	return list, nil
 }

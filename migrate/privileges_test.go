@@ -124,4 +124,6 @@ func TestUpgradeLetsASenderOfWebhooksPassJSON(t *testing.T) {
 	exec(t, admin, "%s", upgradeSQL(t, 71, false))
 
 	require.Zero(t, count(t, pool, `select notifyq.send_webhook('acme', 'a', '{}'::json) + notifyq.send_webhook('acme', 'a', '{}'::jsonb)`))
+	require.Zero(t, count(t, pool, `select notifyq.send_webhook('acme', 'a', '{}'::jsonb, null, '{crm}')`))
+	require.Zero(t, count(t, admin, `select has_function_privilege('public', 'notifyq.send_webhook(text, text, text, uuid, text[])', 'execute')::integer`))
 }

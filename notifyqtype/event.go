@@ -180,6 +180,7 @@ type EndpointStatus struct {
 	FailingSince time.Time // zero if the endpoint is healthy
 	DisabledAt   time.Time // zero if the endpoint is enabled
 	Reason       string    // why it was disabled: gone or failing
+	SlowedDown   bool      // it gets a lower rate, because it has been answering 429, 502 or 503
 }
 
 // EnableParams holds the arguments of notifyq.Client.EnableEndpoint.

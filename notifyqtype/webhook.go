@@ -40,15 +40,16 @@ type WebhookSettings struct {
 	Events []string
 
 	// Secret is an existing signing secret, and only Create accepts it. It has at most 1,024 bytes of text, without control
-	// characters or surrounding white space. If it is empty, one is generated.
+	// characters, or white space, quotes or NAME= around it. If it is empty, one is generated. A private key, such as whsk_…, is
+	// accepted only if TenantWebhooks.Headers is set, which must then sign with it.
 	//
 	// The header webhook-signature is signed with the decoded secret if that is "whsec_" and base64, and otherwise with its text.
 	// Base64 without the prefix gets both signatures.
 	Secret string `json:"-"`
 
 	// Headers are sent with every request. There can be 10, with 4,096 bytes of printable ASCII in total. They are encrypted, and
-	// cannot be retrieved later. The names that describe the event are refused, such as Content-Type and webhook-signature. So
-	// are those that control HTTP, proxies or a cloud's metadata service, such as Host.
+	// cannot be retrieved later. The names that describe the event are refused, such as webhook-signature and a Content-Type other
+	// than JSON. So are those that control HTTP, proxies or a cloud's metadata service, such as Host.
 	Headers map[string]string `json:"-"`
 
 	// Body is the format of the application's events. The default is TenantWebhooks.Body. It cannot be changed later.
@@ -156,4 +157,8 @@ type WebhookEvent struct {
 	// ID is generated if it is uuid.Nil. An endpoint that has an event with this ID in its log gets no second one, even if the
 	// topic or the data differs.
 	ID uuid.UUID
+
+	// Endpoints narrows the tenant's subscribers to those with one of up to 1,000 names or IDs. Nil means every subscriber, and
+	// an empty list nobody. An unknown name is ignored.
+	Endpoints []string
 }

@@ -24,40 +24,38 @@ type Endpoint struct {
 	DisabledAt   time.Time
 	EnabledAt    time.Time
 	Reason       string
+	SlowedDown   bool // set only by ListEndpoints
 }
 
-const endpointColumns = ` w.name, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, w.reason`
+// A relay renews the pacing lease for as long as the endpoint has a rate and refuses requests.
+const slowedDownSQL = `coalesce(w.paced_until > statement_timestamp(), false)`
+
+const endpointColumns = ` w.name, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, '')`
 
 func scanEndpoint(row pgx.CollectableRow) (Endpoint, error) {
 	var endpoint Endpoint
-	var reason pgtype.Text
-	err := row.Scan(
-		&endpoint.Name,
-		&endpoint.Target,
-		&endpoint.Failures,
-		timeScanner{&endpoint.FailingSince},
-		timeScanner{&endpoint.DisabledAt},
-		timeScanner{&endpoint.EnabledAt},
-		&reason,
-	)
-	if err != nil {
-		return Endpoint{}, err
-	}
+	err := row.Scan(endpoint.targets()...)
+	return endpoint, err
+}
 
-	endpoint.Reason = reason.String
-	return endpoint, nil
+func (e *Endpoint) targets() []any {
+	return []any{&e.Name, &e.Target, &e.Failures, timeScanner{&e.FailingSince}, timeScanner{&e.DisabledAt}, timeScanner{&e.EnabledAt}, &e.Reason}
 }
 
 // Each endpoint is listed with its most recently registered address.
 var listEndpointsSQL = register(`
-select distinct on (w.name)` + endpointColumns + `
+select distinct on (w.name)` + endpointColumns + `, ` + slowedDownSQL + `
   from @webhook_endpoints w
  order by w.name, w.met_at desc
  limit $1`)
 
 // ListEndpoints returns up to limit endpoints, ordered by name.
 func (s *Store) ListEndpoints(ctx context.Context, q Querier, limit int) ([]Endpoint, error) {
-	return collect(ctx, q, s.sql(listEndpointsSQL), []any{limit}, scanEndpoint)
+	return collect(ctx, q, s.sql(listEndpointsSQL), []any{limit}, func(row pgx.CollectableRow) (Endpoint, error) {
+		var endpoint Endpoint
+		err := row.Scan(append(endpoint.targets(), &endpoint.SlowedDown)...)
+		return endpoint, err
+	})
 }
 
 var endpointsSQL = register(`
@@ -145,7 +143,7 @@ func (s *Store) ReportEndpoint(ctx context.Context, pool *pgxpool.Pool, report E
 	return rows[0], true, nil
 }
 
-// PacingLease lets one relay send to an endpoint that answers 429, while the others wait; see internal/relay/throttle.go.
+// PacingLease lets one relay send to an endpoint that refuses requests, while the others wait; see internal/relay/throttle.go.
 type PacingLease struct {
 	EndpointKey
 	Length time.Duration // from now

@@ -16,6 +16,8 @@ type NewWebhook struct {
 	Tenant string
 	Topic  string
 	Data   string
+
+	Endpoints []string // nil: every subscriber
 }
 
 // SentWebhook is the result of SendWebhook.
@@ -27,19 +29,31 @@ type SentWebhook struct {
 }
 
 // A call that stores nothing assigns no transaction ID.
-var sendWebhookSQL = register(`
+const sendWebhookTemplate = `
 select s.event_id, s.deliveries, case when s.deliveries > 0 then ` + transactionSQL + ` else 0 end,
        coalesce(s.error_code, ''), coalesce(s.error, '')
-  from @try_send_webhook($1::text, $2::text, $3::text, $4::uuid) s`)
+  from @try_send_webhook($1::text, $2::text, $3::text, $4::uuid{endpoints}) s`
+
+// Only the second needs the right to read endpoints' names.
+var (
+	sendWebhookSQL      = register(sendWebhookTemplate, "{endpoints}", "")
+	sendNamedWebhookSQL = register(sendWebhookTemplate, "{endpoints}", ", $5::text[]")
+)
 
 // SendWebhook stores a delivery for each subscribed endpoint that does not have the event yet. It returns ErrTenantMoved or
 // ErrTenantPurging without aborting the transaction.
 func (s *Store) SendWebhook(ctx context.Context, q Querier, event NewWebhook) (SentWebhook, error) {
+	st := sendWebhookSQL
+	args := []any{event.Tenant, event.Topic, event.Data, optionalUUID(event.ID)}
+	if event.Endpoints != nil {
+		st = sendNamedWebhookSQL
+		args = append(args, event.Endpoints)
+	}
+
 	var sent SentWebhook
 	var id pgtype.UUID
 	var code string
-	args := []any{event.Tenant, event.Topic, event.Data, optionalUUID(event.ID)}
-	err := query(ctx, q, s.sql(sendWebhookSQL), args, func(rows pgx.Rows) error {
+	err := query(ctx, q, s.sql(st), args, func(rows pgx.Rows) error {
 		return scanOptional(rows, &id, &sent.Deliveries, &sent.Transaction, &code, &sent.Refusal)
 	})
 

@@ -592,7 +592,7 @@ select n.id, n.recipient, n.recipient_key, coalesce(n.user_id, '') from "notifyq
 -- name: store.allTenantEndpointsSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
        w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
-       w.body_format, w.header_names, w.headers
+       w.body_format, w.header_names, w.headers, coalesce(w.paced_until > statement_timestamp(), false)
   from "notifyq".tenant_endpoints w
  where (w.tenant, w.name) > ($1::text, $2::text) order by w.tenant, w.name limit $3;
 
@@ -3814,11 +3814,11 @@ select x, status is distinct from 'aborted' from unnest($1::bigint[]) x, pg_xact
 -- name: store.endpointsOfTenantSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
        w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
-       w.body_format, w.header_names, w.headers
+       w.body_format, w.header_names, w.headers, coalesce(w.paced_until > statement_timestamp(), false)
   from "notifyq".tenant_endpoints w where w.tenant = $1 order by w.name;
 
 -- name: store.endpointsSQL
-select w.name, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, w.reason
+select w.name, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, '')
   from unnest($1::text[], $2::text[]) as k(name, target)
   join "notifyq".webhook_endpoints w on w.name = k.name and w.target = k.target;
 
@@ -4446,7 +4446,7 @@ select e.id, e.job_id, e.status, e.topic, e.key, e.endpoint, coalesce(e.parked_r
 -- name: store.failingTenantEndpointsSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
        w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
-       w.body_format, w.header_names, w.headers
+       w.body_format, w.header_names, w.headers, coalesce(w.paced_until > statement_timestamp(), false)
   from "notifyq".tenant_endpoints w
  where case when w.disabled_at is null then w.failures >= $1 else w.reason <> 'manual' end
  order by w.disabled_at desc nulls first, w.failing_since desc, w.id limit $2;
@@ -6592,7 +6592,7 @@ select coalesce((select c.definition ->> 'Title' from "notifyq".user_categories 
   from (values ($1::text, $2::text)) n (tenant, category);
 
 -- name: store.listEndpointsSQL
-select distinct on (w.name) w.name, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, w.reason
+select distinct on (w.name) w.name, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), coalesce(w.paced_until > statement_timestamp(), false)
   from "notifyq".webhook_endpoints w
  order by w.name, w.met_at desc
  limit $1;
@@ -6828,7 +6828,7 @@ select count(pg_advisory_xact_lock($1::int, k)) from unnest($2::int[]) k;
 -- name: store.lockTenantEndpointSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
        w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
-       w.body_format, w.header_names, w.headers
+       w.body_format, w.header_names, w.headers, coalesce(w.paced_until > statement_timestamp(), false)
   from "notifyq".tenant_endpoints w where w.tenant = $1 and $2 in (w.name, w.id) for update;
 
 -- name: store.lockTenantLimitsSQL
@@ -9377,7 +9377,7 @@ insert into "notifyq".webhook_endpoints as w (name, target)
 select k.name, k.target from unnest($1::text[], $2::text[]) as k(name, target) group by k.name, k.target
  order by k.name collate "C", k.target collate "C"
 on conflict (name, target) do update set met_at = excluded.met_at
-returning w.name, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, w.reason;
+returning w.name, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, '');
 
 -- name: store.registrationSQL
 select true, not exists (select from "notifyq".worker_options w where w.name = 'record_events')
@@ -9846,7 +9846,7 @@ update "notifyq".webhook_endpoints w
   from (select statement_timestamp() as now, statement_timestamp() - $5::bigint * interval '1 microsecond' as first_failure,
                statement_timestamp() - $7::bigint * interval '1 microsecond' as too_long_ago offset 0) t
  where w.name = $1 and w.target = $2
-returning w.name, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, w.reason;
+returning w.name, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, '');
 
 -- name: store.reportEndpointSQL for deliveries
 update "notifyq".tenant_endpoints w
@@ -9864,7 +9864,7 @@ update "notifyq".tenant_endpoints w
   from (select statement_timestamp() as now, statement_timestamp() - $5::bigint * interval '1 microsecond' as first_failure,
                statement_timestamp() - $7::bigint * interval '1 microsecond' as too_long_ago offset 0) t
  where w.id = $1 and w.target = $2
-returning w.id, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, w.reason;
+returning w.id, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, '');
 
 -- name: store.reportRatesSQL
 select c.channel, greatest(c.reported, c.complained, (
@@ -10495,7 +10495,8 @@ update "notifyq".redrives r
 -- name: store.saveTenantEndpointSQL
 update "notifyq".tenant_endpoints
    set url = $2, target = $3, topics = coalesce($4::text[], array[]::text[]), secret = $5, previous_secret = $6, previous_until = $7,
-       failures = $8, failing_since = $9, disabled_at = $10, enabled_at = $11, reason = $12, header_names = $13, headers = $14
+       failures = $8, failing_since = $9, disabled_at = $10, enabled_at = $11, reason = $12, header_names = $13, headers = $14,
+       paced_until = case when target = $3 then paced_until end
  where id = $1;
 
 -- name: store.scanContentsSQL
@@ -10603,6 +10604,11 @@ select w.name from "notifyq".worker_options w where starts_with(w.name, 'suppres
 
 -- name: store.secretSQL
 select k.secret from "notifyq".suppression_secret k where k.only_row;
+
+-- name: store.sendNamedWebhookSQL
+select s.event_id, s.deliveries, case when s.deliveries > 0 then pg_current_xact_id()::text::bigint else 0 end,
+       coalesce(s.error_code, ''), coalesce(s.error, '')
+  from "notifyq".try_send_webhook($1::text, $2::text, $3::text, $4::uuid, $5::text[]) s;
 
 -- name: store.sendNowSQL
 with due as (
@@ -11653,13 +11659,13 @@ select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.
 -- name: store.tenantEndpointSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
        w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
-       w.body_format, w.header_names, w.headers
+       w.body_format, w.header_names, w.headers, coalesce(w.paced_until > statement_timestamp(), false)
   from "notifyq".tenant_endpoints w where w.tenant = $1 and $2 in (w.name, w.id);
 
 -- name: store.tenantEndpointsByIDSQL
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
        w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
-       w.body_format, w.header_names, w.headers
+       w.body_format, w.header_names, w.headers, coalesce(w.paced_until > statement_timestamp(), false)
   from "notifyq".tenant_endpoints w where w.id = any($1::text[]);
 
 -- name: store.tenantGroupSpellingsSQL

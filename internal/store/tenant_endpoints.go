@@ -45,7 +45,7 @@ func (e *TenantEndpoint) Health() Endpoint {
 const selectTenantEndpointsSQL = `
 select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret, w.previous_secret, w.previous_until,
        w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp(),
-       w.body_format, w.header_names, w.headers
+       w.body_format, w.header_names, w.headers, ` + slowedDownSQL + `
   from @tenant_endpoints w`
 
 func scanTenantEndpoint(row pgx.CollectableRow) (TenantEndpoint, error) {
@@ -70,6 +70,7 @@ func scanTenantEndpoint(row pgx.CollectableRow) (TenantEndpoint, error) {
 		&endpoint.Body,
 		&endpoint.HeaderNames,
 		&endpoint.Headers,
+		&endpoint.SlowedDown,
 	)
 	endpoint.Events = topics.Loaded(endpoint.Events)
 	return endpoint, err
@@ -157,7 +158,8 @@ func (s *Store) InsertTenantEndpoint(ctx context.Context, q Querier, endpoint *T
 var saveTenantEndpointSQL = register(`
 update @tenant_endpoints
    set url = $2, target = $3, topics = coalesce($4::text[], array[]::text[]), secret = $5, previous_secret = $6, previous_until = $7,
-       failures = $8, failing_since = $9, disabled_at = $10, enabled_at = $11, reason = $12, header_names = $13, headers = $14
+       failures = $8, failing_since = $9, disabled_at = $10, enabled_at = $11, reason = $12, header_names = $13, headers = $14,
+       paced_until = case when target = $3 then paced_until end
  where id = $1`)
 
 // SaveTenantEndpoint writes an endpoint that the transaction has locked.

@@ -209,10 +209,13 @@ func (e *webhookEndpoint) headerNames() string {
 }
 
 func (c *webhookCall) stateOf(endpoint *webhookEndpoint) string {
-	if endpoint.DisabledAt.IsZero() {
-		return "enabled"
+	switch {
+	case !endpoint.DisabledAt.IsZero():
+		return "disabled " + c.ago(endpoint.DisabledAt.Time) + " (" + string(endpoint.Reason) + ")"
+	case endpoint.SlowedDown:
+		return "enabled, slowed down"
 	}
-	return "disabled " + c.ago(endpoint.DisabledAt.Time) + " (" + string(endpoint.Reason) + ")"
+	return "enabled"
 }
 
 func (c *webhookCall) listAll(ctx context.Context) error {

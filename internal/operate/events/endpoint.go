@@ -32,6 +32,7 @@ func Endpoints(ctx context.Context, c *action.Client) ([]notifyqtype.EndpointSta
 			FailingSince: r.FailingSince,
 			DisabledAt:   r.DisabledAt,
 			Reason:       r.Reason,
+			SlowedDown:   r.SlowedDown,
 		}
 	}
 

@@ -20,6 +20,8 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
+const maxNamedEndpoints = 1000
+
 // Send stores an application's event for the client's tenant. It returns the event's ID and the number of deliveries.
 func Send(ctx context.Context, c *action.Client, tx action.Tx, e *notifyqtype.WebhookEvent) (uuid.UUID, int, error) {
 	sent, err := action.Perform(ctx, c, tx, action.Action[store.SentWebhook]{
@@ -27,10 +29,11 @@ func Send(ctx context.Context, c *action.Client, tx action.Tx, e *notifyqtype.We
 		ValidationErr: checkEvent(c, e),
 		Run: func(q store.Querier) (store.SentWebhook, error) {
 			return c.Producer.SendWebhook(ctx, q, store.NewWebhook{
-				ID:     e.ID,
-				Tenant: c.TenantName(),
-				Topic:  e.Topic,
-				Data:   string(e.Data),
+				ID:        e.ID,
+				Tenant:    c.TenantName(),
+				Topic:     e.Topic,
+				Data:      string(e.Data),
+				Endpoints: e.Endpoints,
 			})
 		},
 	})
@@ -59,6 +62,14 @@ func checkEvent(c *action.Client, e *notifyqtype.WebhookEvent) error {
 		return action.Invalid("Data", "must be valid UTF-8")
 	case !isJSONObject(e.Data):
 		return action.Invalid("Data", "must be a JSON object")
+	case len(e.Endpoints) > maxNamedEndpoints:
+		return action.Invalid("Endpoints", "must have at most 1,000 names")
+	}
+
+	for i, name := range e.Endpoints {
+		if err := action.CheckName(fmt.Sprintf("Endpoints[%d]", i), name, maxEndpointNameBytes); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -129,6 +129,7 @@ func updateDestination(
 // restartDeliveries ends the backoff of a corrected endpoint. With a new target, relays also forget its circuit and rate.
 func restartDeliveries(ctx context.Context, c *action.Client, q store.Querier, endpoint *store.TenantEndpoint, entry *store.AuditRecord) error {
 	endpoint.Target = uuid.NewString()
+	endpoint.SlowedDown = false
 	endpoint.Failures = 0
 	endpoint.FailingSince = time.Time{}
 

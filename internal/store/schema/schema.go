@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// are additive, so that workers of the previous release keep running during an upgrade.
-	Version = 91
+	Version = 92
 	// Default is the default schema name.
 	Default = "notifyq"
 	// VersionTable is the table whose only row holds the schema version.
@@ -147,9 +147,15 @@ func ServiceFunctions() []string {
 		"try_send_webhook(text, text, text, uuid)",
 		"try_send_webhook(text, text, json, uuid)",
 		"try_send_webhook(text, text, jsonb, uuid)",
+		"try_send_webhook(text, text, text, uuid, text[])",
+		"try_send_webhook(text, text, json, uuid, text[])",
+		"try_send_webhook(text, text, jsonb, uuid, text[])",
 		"send_webhook(text, text, text, uuid)",
 		"send_webhook(text, text, json, uuid)",
 		"send_webhook(text, text, jsonb, uuid)",
+		"send_webhook(text, text, text, uuid, text[])",
+		"send_webhook(text, text, json, uuid, text[])",
+		"send_webhook(text, text, jsonb, uuid, text[])",
 		"notify_json(jsonb)",
 		"try_notify_json(jsonb)",
 		"check_new_users(jsonb)",

@@ -29,6 +29,11 @@ func _(ctx context.Context, client *notifyq.Client, tx pgx.Tx) {
 	use(id, deliveries, err)
 }
 
+func _(slackMessage []byte) {
+	event := notifyq.WebhookEvent{Topic: "invoice.paid", Data: slackMessage, Endpoints: []string{"slack"}}
+	use(event)
+}
+
 func _(clientConfig *notifyq.ClientConfig, workerConfig *notifyq.WorkerConfig) {
 	sender, err := webhook.NewSender(webhook.SenderConfig{})
 	webhooks := &notifyq.TenantWebhooks{
@@ -57,7 +62,7 @@ func TestWebhookGuideGrantsAllowSendingButNotReading(t *testing.T) {
 	require.NoError(t, err)
 
 	blocks := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(read(t, "docs/guides/webhooks.md"), -1)
-	require.Len(t, blocks, 2)
+	require.Len(t, blocks, 4)
 	send := blocks[0][1]
 	grants := blocks[1][1]
 	localize := strings.NewReplacer("notifyq", db.Schema, "shop", "shop_"+uuid.NewString()[:8]).Replace
@@ -75,6 +80,7 @@ func TestWebhookGuideGrantsAllowSendingButNotReading(t *testing.T) {
 	require.Equal(t, 1, deliveries)
 
 	for sql, code := range map[string]string{
+		blocks[2][1]: "42501",
 		"select secret from notifyq.tenant_endpoints":                    "42501",
 		"select previous_secret from notifyq.tenant_endpoints":           "42501",
 		"select url from notifyq.tenant_endpoints":                       "42501",
@@ -94,4 +100,9 @@ func TestWebhookGuideGrantsAllowSendingButNotReading(t *testing.T) {
 
 	_, err = tx.Exec(ctx, localize(`select event_id, deliveries, error_code, error from notifyq.try_send_webhook('acme', 'invoice.paid', '[1]')`))
 	require.NoError(t, err)
+
+	_, err = tx.Exec(ctx, localize("reset role;"+blocks[3][1]+"set local role shop"))
+	require.NoError(t, err)
+	require.NoError(t, tx.QueryRow(ctx, localize(blocks[2][1])).Scan(&deliveries))
+	require.Equal(t, 1, deliveries)
 }

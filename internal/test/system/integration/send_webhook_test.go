@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -403,4 +404,71 @@ func TestRunDueSendsWebhooksToAnEndpointThatHasFailed(t *testing.T) {
 	h.burst("acme", 500, `{"a":1}`)
 	require.NoError(t, notifyqtest.RunDue(ctx, h.Pool, cfg))
 	require.Less(t, len(h.received("crm")), 100, "it does not wait for the lowered rate")
+}
+
+func TestNamesNarrowAnEventsSubscribers(t *testing.T) {
+	t.Parallel()
+	h := newHookFixture(t)
+	h.offer(invoicePaid, "note.added")
+	h.create("acme", "crm", invoicePaid)
+	h.create("acme", "slack", invoicePaid)
+	h.create("acme", "notes", "note.added")
+	h.create("globex", "foreign", invoicePaid)
+	idOf := func(name string) string {
+		return one[string](h.bundle, `select id from @tenant_endpoints where name = $1`, name)
+	}
+
+	for _, test := range []struct{ names, want []string }{
+		{nil, []string{"crm", "slack"}},
+		{[]string{}, []string{}},
+		{[]string{"slack", "slack", "notes", "foreign", "deleted", "CRM"}, []string{"slack"}},
+		{[]string{idOf("crm"), idOf("foreign")}, []string{"crm"}},
+	} {
+		requireSent := func(deliveries int) {
+			t.Helper()
+			require.Len(t, test.want, deliveries)
+			require.Equal(t, test.want, h.subscribersOf(invoicePaid))
+			h.exec("delete from @webhook_deliveries")
+		}
+
+		event := paid("{}")
+		event.Endpoints = test.names
+		_, deliveries := h.sendWebhook("acme", event)
+		requireSent(deliveries)
+
+		if test.names == nil {
+			continue
+		}
+		for _, data := range []string{`'{}'`, `'{}'::json`, `'{}'::jsonb`} {
+			requireSent(one[int](h.bundle, `select @send_webhook('acme', 'invoice.paid', `+data+`, id => null, endpoints => $1)`, test.names))
+		}
+	}
+
+	for _, names := range [][]string{{""}, {"a\x00"}, make([]string, 1001)} {
+		h.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
+			_, _, err := h.acme.SendTx(t.Context(), tx, notifyq.WebhookEvent{Topic: invoicePaid, Data: []byte("{}"), Endpoints: names})
+			require.ErrorContains(t, err, "invalid Endpoints")
+		})
+	}
+
+	const ofNoRows = `(select array_agg(name) from @tenant_endpoints where false)`
+	require.Contains(t, one[string](h.bundle, `select error from @try_send_webhook('acme', 'invoice.paid', '{}', null, `+ofNoRows+`)`), "must not be null")
+	require.Zero(t, h.count("@webhook_deliveries"))
+}
+
+// The two forms cannot share their body.
+func TestFormsWithEndpointsDifferOnlyInThose(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	aboutNames := regexp.MustCompile(`(?m), endpoints\b|^.*(\bnames\b|An aggregate).*\n`)
+
+	for _, name := range []string{"send_webhook", "try_send_webhook"} {
+		for _, data := range []string{"text", "json", "jsonb"} {
+			source := func(more string) string {
+				signature := b.Schema + "." + name + "(text, text, " + data + ", uuid" + more + ")"
+				return one[string](b, `select prosrc from pg_proc where oid = $1::text::regprocedure`, signature)
+			}
+			require.Equal(t, source(""), aboutNames.ReplaceAllString(source(", text[]"), ""))
+		}
+	}
 }

@@ -30,14 +30,12 @@ func TestDeliverysFirst429sUseNoAttempt(t *testing.T) {
 
 	w := h.worker()
 	require.Eventually(t, func() bool { return h.count("@webhook_deliveries where throttle_count > 0") == 1 }, patience, poll)
-	require.Eventually(t, func() bool { return h.count("@tenant_endpoints where paced_until is not null") == 1 }, patience, poll)
 	require.NoError(t, w.stop())
 	require.Contains(t, h.awaitLog(notifyq.WebhookPending, 1)[0].LastError, "429")
 	require.Equal(t, 1, h.count("@webhook_deliveries where failure_count = 0"))
 
 	// Another worker continues the count.
 	h.exec(`update @webhook_deliveries set throttle_count = 19, next_attempt_at = now()`)
-	h.exec(`update @tenant_endpoints set paced_until = now()`)
 	before := len(h.received("crm"))
 	w = h.worker()
 	h.skipLastThrottleDelay("@webhook_deliveries")
@@ -63,13 +61,43 @@ func TestOperatorsEventsFirst429sUseNoAttempt(t *testing.T) {
 	})
 	h.skipLastThrottleDelay("@outbox_events")
 	require.Eventually(t, func() bool { return h.count("@outbox_events where parked_reason = 'exhausted'") == 1 }, patience, poll)
-	require.Eventually(t, func() bool { return h.count("@webhook_endpoints where paced_until is not null") == 1 }, patience, poll)
 	require.NoError(t, w.stop())
 	require.Len(t, h.received("own"), 2)
 
 	_, err := h.client.RedriveEvents(t.Context(), notifyq.RedriveEventsParams{Endpoint: "default"})
 	require.NoError(t, err)
 	require.Equal(t, 1, h.count("@outbox_events where throttle_count is null and parked_at is null"))
+}
+
+func TestEndpointsThatRefuseManyEventsAreSlowedDown(t *testing.T) {
+	t.Parallel()
+	for _, status := range []int32{http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable} {
+		h := newHookFixture(t)
+		h.offer(invoicePaid)
+		h.status.Store(status)
+		h.create("acme", "crm", invoicePaid)
+		h.burst("acme", 10, `{"a":1}`)
+		h.exec(`insert into @outbox_events (id, topic, key, body) select gen_random_uuid(), 'order.paid', '', '{}' from generate_series(1, 10)`)
+
+		w := h.worker(func(c *notifyq.WorkerConfig) {
+			c.Publisher = newOperatorsWebhook(t, h.url+"/own", 1)
+			c.Relay.Topics = "*"
+		})
+		require.Eventually(t, func() bool {
+			tenants, err := h.acme.Get(t.Context(), "crm")
+			require.NoError(t, err)
+			own, err := h.client.Endpoints(t.Context())
+			require.NoError(t, err)
+			return tenants.SlowedDown && len(own) == 1 && own[0].SlowedDown
+		}, patience, poll)
+		require.NoError(t, w.stop())
+		require.Zero(t, h.count("@webhook_deliveries where failure_count > 0")+h.count("@outbox_events where failure_count > 0"), status)
+
+		moved, err := h.acme.Update(t.Context(), "crm", notifyq.WebhookSettings{URL: h.url + "/larger"}, h.op)
+		require.NoError(t, err)
+		require.False(t, moved.SlowedDown)
+		require.Zero(t, h.count("@tenant_endpoints where paced_until is not null"))
+	}
 }
 
 // skipLastThrottleDelay ends the backoff after an event's twentieth 429, which is up to a minute.

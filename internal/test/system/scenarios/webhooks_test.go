@@ -76,6 +76,7 @@ func addWebhooks(s script, seed uint64) script {
 	}
 
 	g.moveEndpoints()
+	g.nameEndpoints()
 	return g.script
 }
 
@@ -96,6 +97,23 @@ func (g *generator) moveEndpoints() {
 			s.args[at] = "events=@application"
 		}
 	}
+}
+
+// nameEndpoints narrows some events. The names include those of other tenants.
+func (g *generator) nameEndpoints() {
+	for i := range g.script {
+		if s := &g.script[i]; s.verb == "webhook" && g.IntN(4) == 0 {
+			s.args = append(s.args, "only=billing-"+s.text("tenant")+",other-acme,late0")
+		}
+	}
+}
+
+// names returns nil for every subscriber.
+func (w *webhook) names() []string {
+	if !w.has("only") {
+		return nil
+	}
+	return strings.Split(w.text("only"), ",")
 }
 
 // addWebhooksBesideSteps sends an event before each step that it must outlast. Random places would rarely meet them.
@@ -287,7 +305,8 @@ func (r *runner) sendWebhook(ctx context.Context, s step) error {
 	}
 
 	subscribed := filter(r.endpoints, func(e *tenantEndpoint) bool {
-		return e.text("tenant") == s.text("tenant") && slices.Contains(subscriptions[e.text("events")], s.text("topic"))
+		isNamed := w.names() == nil || slices.Contains(w.names(), e.text("name"))
+		return isNamed && e.text("tenant") == s.text("tenant") && slices.Contains(subscriptions[e.text("events")], s.text("topic"))
 	})
 	lacking := filter(subscribed, func(e *tenantEndpoint) bool { return e.owes(w.id) == nil })
 	if deliveries != len(lacking) {
@@ -314,7 +333,7 @@ func (r *runner) sendWebhook(ctx context.Context, s step) error {
 // writeWebhook runs the step's transaction.
 func (r *runner) writeWebhook(ctx context.Context, w *webhook) (deliveries int, err error) {
 	endpoints := r.client(w.step).WebhookEndpoints()
-	event := notifyq.WebhookEvent{ID: w.id, Topic: w.text("topic"), Data: []byte(w.data)}
+	event := notifyq.WebhookEvent{ID: w.id, Topic: w.text("topic"), Data: []byte(w.data), Endpoints: w.names()}
 
 	if w.text("via") == "sql" {
 		db := stdlib.OpenDBFromPool(r.db.Pool)
@@ -337,9 +356,13 @@ func (r *runner) writeWebhook(ctx context.Context, w *webhook) (deliveries int, 
 		return 0, err
 	}
 
-	if w.text("via") == "function" {
-		err = tx.QueryRow(ctx, r.qualify(`select @send_webhook($1, $2, $3, $4)`), w.text("tenant"), event.Topic, w.data, w.id).Scan(&deliveries)
-	} else {
+	args := []any{w.text("tenant"), event.Topic, w.data, w.id}
+	switch {
+	case w.text("via") == "function" && w.has("only"):
+		err = tx.QueryRow(ctx, r.qualify(`select @send_webhook($1, $2, $3, $4, $5)`), append(args, event.Endpoints)...).Scan(&deliveries)
+	case w.text("via") == "function":
+		err = tx.QueryRow(ctx, r.qualify(`select @send_webhook($1, $2, $3, $4)`), args...).Scan(&deliveries)
+	default:
 		_, deliveries, err = endpoints.SendTx(ctx, tx, event)
 	}
 	if err != nil || w.has("rollback") {
