@@ -271,7 +271,7 @@ func (e *endpoint) returnSlot(started, now time.Time) {
 }
 
 // recordResult records the result of a send, unless the event or the publisher is known to be at fault. It reports whether the
-// result is a refusal, which lowers the rate instead of opening the circuit.
+// result is a refusal; see refusals.go.
 func (e *endpoint) recordResult(event *Event, result Result, now time.Time) (refused bool) {
 	if result.Class == Permanent || result.Class == Panicked {
 		return false
@@ -292,11 +292,13 @@ func (e *endpoint) recordResult(event *Event, result Result, now time.Time) (ref
 			// Estimates from the outage no longer apply.
 			e.lastDueAt = now
 			e.sendTime = usualSendTime
+			e.throttle.refusals = refusals{}
 		}
 		return false
 	}
 
-	if e.recordRefusal(event, result, now) {
+	refused = e.isRefusal(event, result)
+	if refused && e.slowDown(event, result, now) {
 		return true
 	}
 
@@ -318,7 +320,7 @@ func (e *endpoint) recordResult(event *Event, result Result, now time.Time) (ref
 
 	e.countFailure(now)
 	e.gone = e.gone || result.Class == Gone
-	return false
+	return refused
 }
 
 func (e *endpoint) countFailure(now time.Time) {

@@ -31,7 +31,7 @@ type endpoints struct {
 
 	// For pacingLoop:
 	pacer    uuid.UUID                       // identifies this relay, whose ID need not be unique
-	refusing map[store.EndpointKey]*endpoint // those that have answered 429 since its last pass; under mu
+	refusing map[store.EndpointKey]*endpoint // those that have refused a request since its last pass; under mu
 	refused  chan struct{}
 }
 

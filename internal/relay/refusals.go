@@ -12,8 +12,9 @@ import (
 //  2. If a burst has started one, only an event's first two refusals lower it. Its retries would otherwise outnumber the successes.
 //  3. If the rate falls far although there is no pressure, slowing down does not help, and the rate is removed.
 //
-// A small receiver or its proxy answers 502 or 503 instead. So does one that is down. These therefore count as refusals only until
-// the endpoint has refused everything for outageAfter. The circuit then takes over.
+// A small receiver or its proxy answers 502 or 503 instead. So does one that is down, or that cannot handle one of its topics. A lower
+// rate helps neither, and would delay the other topics. These responses therefore lower the rate only until it passes longestOverloadGap.
+// They are then left to the circuit, until the pressure has gone or the circuit has closed.
 
 const (
 	// freeThrottles is how many refusals an event can get without using an attempt. It is limited, because nothing else ends an event
@@ -26,38 +27,49 @@ const (
 	// tellingRefusals is how many refusals of an event say something about the rate.
 	tellingRefusals = 2
 	// uselessSlowdown is the factor by which a rate may fall without pressure.
-	uselessSlowdown = 4
-	outageAfter     = time.Minute
+	uselessSlowdown    = 4
+	longestOverloadGap = 2 * time.Second
 )
 
 // refusals is the part of a throttle that decides whether a rate helps.
 type refusals struct {
 	pressure      int
 	calmGap       time.Duration // of the highest rate with at most half pressure; 0 after full pressure
-	refusingSince time.Time     // zero after a success
-	refusedAt     time.Time
+	leftToCircuit bool          // 502 and 503 set no rate
 }
 
-// recordRefusal records a failure that asks for fewer requests. It reports false for any other.
-func (e *endpoint) recordRefusal(event *Event, result Result, now time.Time) bool {
-	t := &e.throttle
-	switch result.Status {
-	case http.StatusTooManyRequests:
-	case http.StatusBadGateway, http.StatusServiceUnavailable:
-		if e.circuit.open || t.showsOutage(now) {
-			t.removeRate()
-			return false
-		}
-		if event.Throttles >= freeOverloads {
-			return false
-		}
-	default:
-		return false
-	}
+func (r Result) isOverload() bool {
+	return r.Status == http.StatusBadGateway || r.Status == http.StatusServiceUnavailable
+}
 
+// isRefusal reports whether an event is retried as countThrottle says. In a test with simulated time, a 503 is any failure.
+func (e *endpoint) isRefusal(event *Event, result Result) bool {
+	if result.isOverload() {
+		return event.Throttles < freeOverloads && !e.capacity.staysClosed
+	}
+	return result.Status == http.StatusTooManyRequests
+}
+
+// slowDown records a refusal. It reports false if that is left to the circuit.
+func (e *endpoint) slowDown(event *Event, result Result, now time.Time) bool {
+	t := &e.throttle
 	if event.Throttles == 0 {
 		t.addPressure()
 	}
+
+	if result.isOverload() {
+		if e.circuit.open || t.Gap() > longestOverloadGap {
+			t.leftToCircuit = true
+			t.removeRate()
+		}
+		if t.leftToCircuit {
+			return false
+		}
+
+		// A maintenance page often asks for minutes, and is gone in seconds.
+		result.RetryAfter = min(result.RetryAfter, maxUntriedWait)
+	}
+
 	if event.Throttles < tellingRefusals && (t.Active() || t.pressure == fullPressure) {
 		t.lowerRate(result.RetryAfter, now)
 	}
@@ -65,20 +77,11 @@ func (e *endpoint) recordRefusal(event *Event, result Result, now time.Time) boo
 
 	// A 429 counts against the endpoint only if that accepts nothing, which the first one after an idle time does not show.
 	repeated := len(t.refused) == minEvents || event.Throttles >= freeThrottles
-	if result.Status == http.StatusTooManyRequests && repeated && now.Sub(t.acceptedAt) > acceptsFor {
+	if !result.isOverload() && repeated && now.Sub(t.acceptedAt) > acceptsFor {
 		e.atFault = true
 		e.countFailure(now)
 	}
 	return true
-}
-
-// showsOutage notes a 502 or 503. After an idle time, the outage is measured anew.
-func (r *refusals) showsOutage(now time.Time) bool {
-	if r.refusingSince.IsZero() || now.Sub(r.refusedAt) > outageAfter {
-		r.refusingSince = now
-	}
-	r.refusedAt = now
-	return now.Sub(r.refusingSince) >= outageAfter
 }
 
 func (r *refusals) addPressure() {
@@ -90,8 +93,8 @@ func (r *refusals) addPressure() {
 
 // easePressure follows a success.
 func (t *throttle) easePressure() {
-	t.refusingSince = time.Time{}
 	t.pressure = max(t.pressure-1, 0)
+	t.leftToCircuit = t.leftToCircuit && t.pressure > 0
 	if t.pressure > fullPressure/2 {
 		return
 	}

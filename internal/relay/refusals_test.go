@@ -3,6 +3,7 @@ package relay
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -121,7 +122,7 @@ func TestEachReceiverGetsWhatItCanTake(t *testing.T) {
 	}
 }
 
-func TestCircuitTakesOverAfterAMinuteOf503s(t *testing.T) {
+func TestCircuitTakesOverIfARateDoesNotEndThe503s(t *testing.T) {
 	t.Parallel()
 	for _, style := range []claimStyle{byLane, onlyEndpoint, afterClaim} {
 		f := newFleet(style, 1, func(time.Time) bool { return false }, 0)
@@ -129,18 +130,43 @@ func TestCircuitTakesOverAfterAMinuteOf503s(t *testing.T) {
 		f.add(600)
 		ep := f.relays[0].ep
 
-		f.runFor(50 * time.Second)
-		require.True(t, ep.throttle.Active(), style)
-		require.False(t, ep.circuit.open, style)
-		require.Less(t, f.requests, 100, style)
-
-		f.runFor(40 * time.Second)
+		f.runFor(20 * time.Second)
 		require.False(t, ep.throttle.Active(), style)
 		require.True(t, ep.circuit.open, style)
 
 		report, _ := ep.takeReport(f.now)
 		require.Equal(t, time.Hour, report.DisableAfter, style)
+
+		// The backlog then overloads the receiver.
+		f.accepts = tokenBucket(20, 1)
+		f.runFor(time.Minute)
+		require.Equal(t, 600, f.published, style)
 	}
+}
+
+func TestTopicThatAlwaysGets503DelaysTheOthersBriefly(t *testing.T) {
+	t.Parallel()
+	f := newFleet(byLane, 2, acceptsAll, 0)
+	f.status = 503
+	f.add(50)
+	broken := slices.Clone(f.backlog)
+	f.stubborn = func(e *Event) bool { return slices.Contains(broken, e) }
+	f.addSteadily(10)
+	f.runFor(2 * time.Minute)
+
+	require.Equal(t, 600, f.published)
+	require.Less(t, f.longestWait, 15*time.Second)
+}
+
+func TestRetryAfterOfA503HoldsOnlyItsEvents(t *testing.T) {
+	t.Parallel()
+	f := newFleet(byLane, 1, nil, 5*time.Minute)
+	f.accepts = func(now time.Time) bool { return now.Sub(f.began) > 3*time.Second }
+	f.status = 503
+	f.addSteadily(10)
+	f.runFor(70 * time.Second)
+
+	require.Greater(t, f.published, 580)
 }
 
 func TestOnlySomeFailuresAreFree(t *testing.T) {

@@ -229,7 +229,6 @@ func (e *endpoint) noteLease(held bool, until time.Time) {
 		return
 	}
 	e.throttle.pause(until)
-	e.throttle.refusingSince = time.Time{} // the holder may be succeeding
 }
 
 // requestLease follows a refusal.

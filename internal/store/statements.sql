@@ -1585,13 +1585,13 @@ with due as materialized (
          select d.*, row_number() over () as n from (
              select e.*, true as is_newest
                from (select e.id from (
-                         select e.id, e.failure_count, e.next_attempt_at from "notifyq".webhook_deliveries e
+                         select e.id, e.failure_count, e.throttle_count, e.next_attempt_at from "notifyq".webhook_deliveries e
                           where l.newest > 0 and e.endpoint_id = l.endpoint and coalesce(e.published_at, e.parked_at) is null and e.next_attempt_at <= statement_timestamp()
                             and e.next_attempt_at >= case when l.probe then '-infinity'
                                                           else greatest(l.newer_than, statement_timestamp() - interval '10 seconds') end
                           order by e.next_attempt_at desc, e.id desc limit 100) e
                       where e.failure_count = 0 or l.any_probe
-                      order by e.failure_count, e.next_attempt_at desc limit l.newest) c
+                      order by e.failure_count, e.throttle_count nulls first, e.next_attempt_at desc limit l.newest) c
               cross join lateral (
                   select e.id, e.next_attempt_at, coalesce(octet_length(e.body), 0) as size from "notifyq".webhook_deliveries e
                    where e.id = c.id and num_nonnulls(e.published_at, e.parked_at) + 0 = 0 and e.next_attempt_at <= statement_timestamp()

@@ -198,6 +198,9 @@ func (n *Node) initClients(replica *pgxpool.Pool) error {
 	if err != nil {
 		return err
 	}
+	if webhooks != nil {
+		webhooks.Headers = nil // a client with a hook accepts private keys, with which no template can sign
+	}
 
 	n.templates, err = loadTemplates(s, n.cfg.Inbox, n.log)
 	if err != nil {

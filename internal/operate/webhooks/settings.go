@@ -67,7 +67,7 @@ func parseSettings(c *action.Client, s notifyqtype.WebhookSettings) (notifyqtype
 }
 
 // assignment matches a line of an environment file. The padding of base64 has nothing after it.
-var assignment = lazyregexp.New(`^(export +)?[A-Z][A-Z0-9_]{2,} *= *[^=]`)
+var assignment = lazyregexp.New(`^(export +)?([A-Z][A-Z0-9_]{2,}|[a-z][a-z_]{4,}) *(= *[^=]|: )`)
 
 // checkSecret refuses what may have come from copying. It may also be part of the key, so neither keeping nor removing it is safe.
 func checkSecret(c *action.Client, text string) error {

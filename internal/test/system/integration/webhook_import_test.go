@@ -44,6 +44,8 @@ func TestMistakesOfAnImportAreRefusedWithTheirCause(t *testing.T) {
 		"WEBHOOK_SECRET=canary":        "NAME=",
 		`export SECRET="whsec_canary"`: "NAME=",
 		"secret: whsec_canary":         "NAME=",
+		"webhook_secret=canary":        "NAME=",
+		"SECRET: canary":               "NAME=",
 		"whsk_canary":                  "Ed25519",
 		"whpk_canary":                  "Ed25519",
 		"-----BEGIN PRIVATE KEY-----\ncanary\n-----END PRIVATE KEY-----": "Ed25519",
