@@ -164,6 +164,12 @@ type Hold struct {
 // CauseSuppressed means that the recipient was on the suppression list.
 const CauseSuppressed CauseCode = "suppressed"
 
+// Causes for a job whose address is suppressed now. They come first for a pending job, and last for one that has failed or bounced.
+const (
+	CauseAddressSuppressed CauseCode = "address_suppressed" // by an entry or an opt-out that a redrive does not remove
+	CauseAddressRefused    CauseCode = "address_refused"    // only by a provider's refusal
+)
+
 // Scope is the set of a channel's jobs that a failure affects. Workers hold back or slow down only that set.
 type Scope string
 

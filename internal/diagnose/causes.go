@@ -81,6 +81,9 @@ var causeTable = map[notifyqtype.CauseCode]causeRow{
 	notifyqtype.CauseSuppressed:   {withAdvice, describeSuppressed},
 	notifyqtype.CauseDigested:     {withRelatedJob, describeDigested},
 
+	notifyqtype.CauseAddressSuppressed: {withAdvice, describeAddressSuppressed},
+	notifyqtype.CauseAddressRefused:    {withAdvice, describeAddressRefused},
+
 	notifyqtype.CauseDelivered:  {withAdvice, describeDelivered},
 	notifyqtype.CauseDropped:    {withAdvice, describeBadReport("The provider discarded the notification")},
 	notifyqtype.CauseBounced:    {withAdvice, describeBadReport("The notification bounced")},
@@ -590,6 +593,9 @@ func (s *jobState) redriveAdvice(do string) Advice {
 	if !s.Redrivable() {
 		return s.sendAgainAdvice()
 	}
+	if s.cancelsRedrive() {
+		return removeBeforeRedrive
+	}
 	return Advice{
 		Do:      do,
 		Command: commandLine(s.Job.ID.String(), "redrive"),
@@ -648,11 +654,9 @@ func describeSuppressed(state *jobState) notifyqtype.Cause {
 		Reason: job.Reason,
 	}
 
-	switch notifyqtype.SuppressionReason(job.ErrorCode) {
-	case notifyqtype.SuppressionComplaint, notifyqtype.SuppressionUnsubscribe, notifyqtype.SuppressionStop:
-		cause.Do = "Remove the suppression only if the recipient asks for these notifications again."
-	default:
-		cause.Do = removeSuppressionAdvice
+	cause.Do = removeSuppressionAdvice
+	if isOptOut(notifyqtype.SuppressionReason(job.ErrorCode)) {
+		cause.Do = removeOptOutAdvice
 	}
 	return cause
 }

@@ -152,6 +152,19 @@ var ownCauses = map[notifyqtype.CauseCode]causeCase{
 		endedAs(notifyqtype.StatusCancelled, notifyqtype.ReasonSuppressed), "The job was cancelled at {now} because its recipient was on the suppression list (stop).",
 		"Remove the suppression only if the recipient asks for these notifications again.", "",
 	},
+	notifyqtype.CauseAddressSuppressed: {
+		func(s *jobState) { s.stop.Reason = notifyqtype.SuppressionManual },
+		"The address is on the suppression list (manual). The job will be cancelled unless the entry is removed.",
+		"If the address should receive notifications, remove its entry.", "",
+	},
+	notifyqtype.CauseAddressRefused: {
+		func(s *jobState) {
+			s.stop.Reason = notifyqtype.SuppressionBounce
+			s.stop.Redrivable = true
+		},
+		"The address is suppressed, because a provider has refused it (bounce). The job will fail unless the entry is removed.",
+		"If the address works again, remove its entry.", "",
+	},
 	notifyqtype.CauseDigested: {
 		func(s *jobState) {
 			s.Job.Status = notifyqtype.StatusCancelled

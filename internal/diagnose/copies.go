@@ -10,7 +10,7 @@ import (
 )
 
 var decideCopy = Advice{
-	Do: "After a restore or a move, stop the old database's workers and release the copy. " +
+	Do: "After a restore or a move, stop the old database's workers and run notifyq copy release. " +
 		"In staging, run notifyq copy cancel instead. In Go, call Client.ReleaseCopy or Client.CancelCopy.",
 	Command: commandLine("release", "copy"),
 }
@@ -65,7 +65,9 @@ func (s *snapshot) copyProblems() []notifyqtype.Problem {
 
 // heldByCopy reports whether the job waits for the decision about a copy, or for its sweep.
 func (s *jobState) heldByCopy() bool {
-	undecided := s.origin.Holds() && s.origin.StopsJob(s.Job.ID)
+	// A worker that runs without recording the copy has a list of allowed recipients, and holds nothing.
+	willHold := s.origin.Foreign && s.channelWorkers().running == 0
+	undecided := willHold || (s.origin.Holds() && s.origin.StopsJob(s.Job.ID))
 	return s.Job.Status == notifyqtype.StatusPending && (undecided || s.Job.WaitsFor == store.WaitsForCopy)
 }
 

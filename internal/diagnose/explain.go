@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/policy/category"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtype"
@@ -32,6 +33,8 @@ type jobState struct {
 	groupPausedAt    time.Time
 	groupPausedInAll bool // in all tenants
 	origin           store.Origin
+
+	stop suppression.Stop // what the suppression list would do to the job now
 
 	waitlistOpening time.Time // set only for a job on a waitlist
 
@@ -69,6 +72,9 @@ func (r Reader) Explain(ctx context.Context, id uuid.UUID) (*store.Job, []notify
 		return nil, nil, err
 	}
 	if err := r.loadDelays(ctx, state); err != nil {
+		return nil, nil, err
+	}
+	if err := r.loadSuppression(ctx, state); err != nil {
 		return nil, nil, err
 	}
 	if err := r.loadGroupCanceller(ctx, state); err != nil {
@@ -322,7 +328,7 @@ func (s *jobState) allCauses() []jobCause {
 		causes = slices.Concat([]jobCause{outcome}, s.deliveryCauses(), s.eventCauses())
 	}
 
-	return causes
+	return s.withSuppression(causes)
 }
 
 func (s *jobState) isDue() bool { return !s.Job.NextAttemptAt.After(s.Now) }

@@ -332,3 +332,6 @@ func IsMismatch(err error) bool {
 	}
 	return false
 }
+
+// LacksPrivilege reports whether the role may not run a statement.
+func LacksPrivilege(err error) bool { return Code(err) == noPrivilegeCode }

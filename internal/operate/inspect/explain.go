@@ -8,7 +8,9 @@ import (
 
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/diagnose"
+	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/operate/jobs"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
@@ -18,7 +20,10 @@ func Explain(ctx context.Context, c *action.Client, id uuid.UUID) (notifyqtype.E
 		return notifyqtype.Explanation{}, c.ScopeErr
 	}
 
-	row, causes, err := c.DiagnosticReader().Explain(ctx, id)
+	reader := c.DiagnosticReader()
+	reader.AddressesOf = suppression.RefusedForms(address.Canonical, c.InternationalNumber)
+
+	row, causes, err := reader.Explain(ctx, id)
 	if err != nil {
 		return notifyqtype.Explanation{}, action.DatabaseError("explain", err)
 	}

@@ -1,0 +1,110 @@
+package diagnose
+
+import (
+	"context"
+	"slices"
+
+	"github.com/notifyq/notifyq/internal/policy/suppression"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtype"
+)
+
+// loadSuppression reads what would stop the job now, unless it was cancelled or has arrived.
+func (r Reader) loadSuppression(ctx context.Context, state *jobState) error {
+	job := &state.Job
+	if r.AddressesOf == nil || !job.ErasedAt.IsZero() || !state.concernsSuppressions() {
+		return nil
+	}
+
+	claimed := &store.Claimed{
+		Options:   *job.Options(),
+		Tenant:    job.Tenant,
+		Channel:   string(job.Channel),
+		Recipient: job.Recipient,
+		Priority:  int16(job.Priority),
+	}
+
+	stop, err := suppression.Preview(ctx, r.Store, r.Pool, claimed, r.AddressesOf(claimed))
+	if store.LacksPrivilege(err) { // a reporting role still gets the other causes
+		return nil
+	}
+
+	state.stop = stop
+	return err
+}
+
+func (s *jobState) concernsSuppressions() bool {
+	switch s.Job.Status {
+	case notifyqtype.StatusPending:
+		return !s.Job.StateLost() && !s.cancelRequested && !s.hasExpired()
+	case notifyqtype.StatusFailed, notifyqtype.StatusDeadLettered:
+		return true
+	case notifyqtype.StatusSent:
+		return badEndings[notifyqtype.CauseCode(s.Job.DeliveryState)] != ""
+	default:
+		return false
+	}
+}
+
+// withSuppression puts the suppression first for a pending job, because no other cause matters while it stays.
+func (s *jobState) withSuppression(causes []jobCause) []jobCause {
+	code := notifyqtype.CauseAddressSuppressed
+	if s.stop.Redrivable {
+		code = notifyqtype.CauseAddressRefused
+	}
+
+	switch {
+	case s.stop.Reason == "":
+		return causes
+	case s.Job.Status == notifyqtype.StatusPending:
+		return slices.Insert(causes, 0, s.cause(code))
+	case s.stop.Redrivable && s.Job.Reason == notifyqtype.ReasonSuppressed: // the outcome says so
+		return causes
+	}
+	return append(causes, s.cause(code))
+}
+
+// cancelsRedrive reports whether a worker would cancel the job after a redrive.
+func (s *jobState) cancelsRedrive() bool { return s.stop.Reason != "" && !s.stop.Redrivable }
+
+var removeBeforeRedrive = Advice{Do: "Do not redrive the job while its address is suppressed. A worker would cancel it for good."}
+
+func describeAddressSuppressed(state *jobState) notifyqtype.Cause {
+	cause := notifyqtype.Cause{
+		Text: "The address is on the suppression list (" + string(state.stop.Reason) + ").",
+		Do:   "If the address should receive notifications, remove its entry.",
+	}
+
+	switch {
+	case state.Job.Status == notifyqtype.StatusPending:
+		cause.Text += " The job will be cancelled unless the entry is removed."
+	case state.Redrivable():
+		cause.Text += " A redrive does not remove that entry."
+	}
+
+	if isOptOut(state.stop.Reason) {
+		cause.Do = removeOptOutAdvice
+	}
+	return cause
+}
+
+func describeAddressRefused(state *jobState) notifyqtype.Cause {
+	cause := notifyqtype.Cause{
+		Text: "The address is suppressed, because a provider has refused it (" + string(state.stop.Reason) + ").",
+		Do:   "If the address works again, remove its entry.",
+	}
+
+	switch {
+	case state.Job.Status == notifyqtype.StatusPending:
+		cause.Text += " The job will fail unless the entry is removed."
+	case state.Job.Status == notifyqtype.StatusFailed && state.Redrivable():
+		cause.Do = "A redrive of this job removes that entry."
+	}
+	return cause
+}
+
+const removeOptOutAdvice = "Remove the suppression only if the recipient asks for these notifications again."
+
+func isOptOut(reason notifyqtype.SuppressionReason) bool {
+	return reason == notifyqtype.SuppressionComplaint || reason == notifyqtype.SuppressionUnsubscribe || reason == notifyqtype.SuppressionStop
+}
