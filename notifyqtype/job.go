@@ -62,7 +62,8 @@ func (s Status) Terminal() bool {
 }
 
 // Values of Job.Reason, which explains why a job reached its terminal status. It can also be the text passed to notifyq.Skip,
-// or "payload_erased" for a sensitive job that an earlier release redrove.
+// or "payload_erased" for a sensitive job that an earlier release redrove. A cancellation stores its own reason, in quotes if that
+// equals one of these values.
 const (
 	ReasonExpired      = "expired"       // FAILED: ExpiresAt or Policy.ExpireAfter passed before delivery; ErrorCode may name quiet hours
 	ReasonRefused      = "refused"       // FAILED: the provider returned a permanent error

@@ -4,9 +4,11 @@ import (
 	"context"
 	"strconv"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/audittext"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
@@ -35,11 +37,13 @@ var (
 // The last condition saves reading the group while nothing is paused.
 var groupPausesTemplate = `
 select bool_or(` + pausedSQL("q.channel") + `) is true,
-       bool_or((select l.paused_at from @tenant_limits l where l.tenant = q.tenant) is not null) is true
+       bool_or((select l.paused_at from @tenant_limits l where l.tenant = q.tenant) is not null) is true,
+       bool_or(q.id < $3::uuid) is true
   from {jobs} j
- cross join lateral (select q.channel, q.tenant from @notification_queue q
+ cross join lateral (select q.id, q.channel, q.tenant from @notification_queue q
                       where q.id = j.id and q.status + 0 = {pending} and q.waits_for is distinct from '` + WaitsForFallback + `' offset 0) q
- where (select true from @channel_states c where c.paused_at is not null order by c.channel limit 1)
+ where $3::uuid > ` + firstID + `
+    or (select true from @channel_states c where c.paused_at is not null order by c.channel limit 1)
     or (select l.paused_at from @tenant_limits l where l.tenant = $1) is not null
     or $1 = chr(10) and (select true from @tenant_limits l where l.paused_at is not null order by l.tenant limit 1)`
 
@@ -47,6 +51,7 @@ select bool_or(` + pausedSQL("q.channel") + `) is true,
 type GroupPauses struct {
 	Channel bool
 	Tenant  bool
+	Copy    bool // they wait for the decision about a copy of the database
 }
 
 // GroupPauses reads the pauses that hold a group's newest jobs.
@@ -56,8 +61,18 @@ func (s *Store) GroupPauses(ctx context.Context, pool *pgxpool.Pool, group Group
 		st = allTenantsPausesSQL
 	}
 
+	origin, err := s.Origin(ctx, pool)
+	if err != nil {
+		return GroupPauses{}, err
+	}
+
+	heldBefore := uuid.Nil
+	if origin.isUndecided() {
+		heldBefore = origin.FirstOwnJob()
+	}
+
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(st), group.Tenant, group.Name).QueryRow(scanInto(&pauses.Channel, &pauses.Tenant))
+		b.Queue(s.sql(st), group.Tenant, group.Name, pgUUID(heldBefore)).QueryRow(scanInto(&pauses.Channel, &pauses.Tenant, &pauses.Copy))
 	})
 	return pauses, err
 }
@@ -69,15 +84,31 @@ select count(*) from {jobs} j
 
 // GroupRedrivable counts those of a group's newest jobs that a redrive would send.
 func (s *Store) GroupRedrivable(ctx context.Context, pool *pgxpool.Pool, group GroupKey) (jobs int, err error) {
-	st := groupRedrivableSQL
-	if group.Tenant == AllTenants {
-		st = allTenantsRedrivableSQL
-	}
-
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(st), group.Tenant, group.Name).QueryRow(scanInto(&jobs))
+		b.Queue(s.sql(redrivableOf(group)), group.Tenant, group.Name).QueryRow(scanInto(&jobs))
 	})
 	return jobs, err
+}
+
+func redrivableOf(group GroupKey) statement {
+	if group.Tenant == AllTenants {
+		return allTenantsRedrivableSQL
+	}
+	return groupRedrivableSQL
+}
+
+// withdrawnFailures returns the audit detail for the failed jobs that a group's cancellation is about to withdraw. It reads the
+// group, so an application's own cancellation, which has no actor, does without.
+func (s *Store) withdrawnFailures(ctx context.Context, tx Querier, group GroupKey, by notifyqtype.Operation) (details audittext.Details, err error) {
+	if by.Actor == "" {
+		return details, nil
+	}
+
+	counts, err := collectWithForcedPlan(ctx, s, tx, s.sql(redrivableOf(group)), []any{group.Tenant, group.Name}, pgx.RowTo[int])
+	if err != nil {
+		return details, err
+	}
+	return details.WithCount("failedJobs", counts[0]), nil
 }
 
 // Groups have no index in the audit log, so this reads the entries around the job's end, whose ID is $3. A cancelled job ended

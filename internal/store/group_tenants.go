@@ -204,7 +204,7 @@ update @groups g
 
 // changeInAllTenants writes one row for a pause, so that it covers tenants that have no jobs yet and waits for no tenant's
 // lock. Resuming and cancelling start a sweep in each tenant.
-func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string, action GroupAction, by notifyqtype.Operation) (Swept, error) {
+func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string, action GroupAction, record AuditRecord) (Swept, error) {
 	// The pause is locked before the tenants are listed, because a worker holds that lock while it defers a job.
 	pauseChanged, err := s.setPauseInAllTenants(ctx, tx, name, action == PauseGroup)
 	if err != nil {
@@ -235,7 +235,8 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 		}
 	}
 
-	record := AuditRecord{What: string(action) + "_in_all_tenants", By: by, Group: name, Affected: len(tenants)}
+	record.What += "_in_all_tenants"
+	record.Affected = len(tenants)
 	if steps == nil { // no sweep was started
 		return Swept{}, s.auditGroup(ctx, tx, record, pauseChanged, Swept{})
 	}

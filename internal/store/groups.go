@@ -109,13 +109,20 @@ func (w *Swept) scan(row pgx.Row) error {
 
 // ChangeGroup applies and audits an action, and sweeps the first batch of jobs. q must be a transaction.
 func (s *Store) ChangeGroup(ctx context.Context, q Querier, group GroupKey, action GroupAction, by notifyqtype.Operation) (Swept, error) {
+	record := AuditRecord{What: string(action), By: by, Group: group.Name}
 	if action == CancelGroup {
+		var err error
+		record.Details, err = s.withdrawnFailures(ctx, q, group, by)
+		if err != nil {
+			return Swept{}, err
+		}
+
 		if err := s.NoteCancellation(ctx, q, group, time.Time{}); err != nil {
 			return Swept{}, err
 		}
 	}
 	if group.Tenant == AllTenants {
-		return s.changeInAllTenants(ctx, q, group.Name, action, by)
+		return s.changeInAllTenants(ctx, q, group.Name, action, record)
 	}
 
 	var change statement
@@ -139,7 +146,8 @@ func (s *Store) ChangeGroup(ctx context.Context, q Querier, group GroupKey, acti
 		return done, err
 	}
 
-	record := AuditRecord{What: string(action), By: by, Tenant: &group.Tenant, Group: group.Name, Affected: 1}
+	record.Tenant = &group.Tenant
+	record.Affected = 1
 	return done, s.auditGroup(ctx, q, record, len(changed) > 0 || action == CancelGroup, done)
 }
 

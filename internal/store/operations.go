@@ -3,12 +3,14 @@ package store
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/jobtext"
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
@@ -31,11 +33,14 @@ select count(*) from gone`, "{end}", cancelEnding(
 	`where q.id = $1::uuid and q.status + 0 in ({cancellable}) and ($2::text is null or q.tenant = $2)`, `$2::text is null`,
 ).ctes())
 
+// Codes and operators' reasons share a column, so a reason that looks like a code gets quotes.
+var quotedReasonSQL = `case when $4 = any('{` + strings.Join(jobtext.Codes(), ",") + `}'::text[]) then '"' || $4 || '"' else nullif($4, '') end`
+
 // cancelEnding ends jobs with the operator's reason, $4. private is the condition for hiding that reason from tenants.
 func cancelEnding(rows, private string) ending {
 	return ending{
 		rows:     rows,
-		set:      outcomeValues{"status": `{cancelled}`, "reason": `nullif($4, '')`, "private_reason": private},
+		set:      outcomeValues{"status": `{cancelled}`, "reason": quotedReasonSQL, "private_reason": private},
 		freeSlot: slotIsUnused,
 	}
 }

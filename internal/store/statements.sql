@@ -606,12 +606,14 @@ select o.* from (select n.id from "notifyq".notifications n where $3::text is no
 
 -- name: store.allTenantsPausesSQL
 select bool_or(exists (select from "notifyq".channel_states c where c.channel between split_part(q.channel, '.', 1) and q.channel and starts_with(q.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)) is true,
-       bool_or((select l.paused_at from "notifyq".tenant_limits l where l.tenant = q.tenant) is not null) is true
+       bool_or((select l.paused_at from "notifyq".tenant_limits l where l.tenant = q.tenant) is not null) is true,
+       bool_or(q.id < $3::uuid) is true
   from (select n.id from "notifyq".notifications n
          where n.group_name = any(array[$2::text]) and $1::text is not null order by n.group_name desc limit 100000) j
- cross join lateral (select q.channel, q.tenant from "notifyq".notification_queue q
+ cross join lateral (select q.id, q.channel, q.tenant from "notifyq".notification_queue q
                       where q.id = j.id and q.status + 0 = 0 and q.waits_for is distinct from 'fallback' offset 0) q
- where (select true from "notifyq".channel_states c where c.paused_at is not null order by c.channel limit 1)
+ where $3::uuid > '00000000-0000-0000-0000-000000000000'::uuid
+    or (select true from "notifyq".channel_states c where c.paused_at is not null order by c.channel limit 1)
     or (select l.paused_at from "notifyq".tenant_limits l where l.tenant = $1) is not null
     or $1 = chr(10) and (select true from "notifyq".tenant_limits l where l.paused_at is not null order by l.tenant limit 1);
 
@@ -1028,7 +1030,7 @@ with mine as materialized (
     returning q.id as id, q.tenant as tenant, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, q.last_error as last_error, q.error_code as error_code, q.provider as provider
 ), outcome as (
     insert into "notifyq".notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, private_reason, last_error, error_code, provider)
-    select id, tenant, 5, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, nullif($4, ''), $7::boolean, last_error, error_code, provider
+    select id, tenant, 5, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, case when $4 = any('{cancel_requested,category_limit,copied,digested,erased,fallback_started,fallback_unused,group_cancelled,payload_erased,read,replaced,retracted,skipped,suppressed,unreachable}'::text[]) then '"' || $4 || '"' else nullif($4, '') end, $7::boolean, last_error, error_code, provider
       from gone
 ), finished as (
     insert into "notifyq".finished_jobs (job_id, finished_at)
@@ -1050,7 +1052,7 @@ with shared_clock as materialized (select statement_timestamp() as now), mine as
      using mine where q.id = any(array[mine.id])
     returning q.id as id, q.tenant as tenant, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, q.last_error as last_error, q.error_code as error_code, q.provider as provider
 ), outcome_rows (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, private_reason, last_error, error_code, provider) as materialized (
-    select * from (select id, tenant, 5, (select now from shared_clock), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, nullif($4, ''), $7::boolean, last_error, error_code, provider
+    select * from (select id, tenant, 5, (select now from shared_clock), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, case when $4 = any('{cancel_requested,category_limit,copied,digested,erased,fallback_started,fallback_unused,group_cancelled,payload_erased,read,replaced,retracted,skipped,suppressed,unreachable}'::text[]) then '"' || $4 || '"' else nullif($4, '') end, $7::boolean, last_error, error_code, provider
       from gone
 ) r (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, private_reason, last_error, error_code, provider)
 ), outcome as (
@@ -1084,7 +1086,7 @@ with gone as (
     returning q.id as id, q.tenant as tenant, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, q.last_error as last_error, q.error_code as error_code, q.provider as provider
 ), outcome as (
     insert into "notifyq".notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, private_reason, last_error, error_code, provider)
-    select id, tenant, 5, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, nullif($4, ''), $2::text is null, last_error, error_code, provider
+    select id, tenant, 5, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, case when $4 = any('{cancel_requested,category_limit,copied,digested,erased,fallback_started,fallback_unused,group_cancelled,payload_erased,read,replaced,retracted,skipped,suppressed,unreachable}'::text[]) then '"' || $4 || '"' else nullif($4, '') end, $2::text is null, last_error, error_code, provider
       from gone
 ), finished as (
     insert into "notifyq".finished_jobs (job_id, finished_at)
@@ -1104,7 +1106,7 @@ with shared_clock as materialized (select statement_timestamp() as now), gone as
      where q.id = $1::uuid and q.status + 0 in (0) and ($2::text is null or q.tenant = $2)
     returning q.id as id, q.tenant as tenant, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, q.last_error as last_error, q.error_code as error_code, q.provider as provider
 ), outcome_rows (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, private_reason, last_error, error_code, provider) as materialized (
-    select * from (select id, tenant, 5, (select now from shared_clock), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, nullif($4, ''), $2::text is null, last_error, error_code, provider
+    select * from (select id, tenant, 5, (select now from shared_clock), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, case when $4 = any('{cancel_requested,category_limit,copied,digested,erased,fallback_started,fallback_unused,group_cancelled,payload_erased,read,replaced,retracted,skipped,suppressed,unreachable}'::text[]) then '"' || $4 || '"' else nullif($4, '') end, $2::text is null, last_error, error_code, provider
       from gone
 ) r (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, private_reason, last_error, error_code, provider)
 ), outcome as (
@@ -5266,12 +5268,14 @@ select (select true from "notifyq".notice_requests r where r.group_name = $2::te
 
 -- name: store.groupPausesSQL
 select bool_or(exists (select from "notifyq".channel_states c where c.channel between split_part(q.channel, '.', 1) and q.channel and starts_with(q.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)) is true,
-       bool_or((select l.paused_at from "notifyq".tenant_limits l where l.tenant = q.tenant) is not null) is true
+       bool_or((select l.paused_at from "notifyq".tenant_limits l where l.tenant = q.tenant) is not null) is true,
+       bool_or(q.id < $3::uuid) is true
   from (select n.id from "notifyq".notifications n
          where n.group_name = any(array[$2::text]) and n.tenant = $1 order by n.group_name desc, n.id desc limit 100000) j
- cross join lateral (select q.channel, q.tenant from "notifyq".notification_queue q
+ cross join lateral (select q.id, q.channel, q.tenant from "notifyq".notification_queue q
                       where q.id = j.id and q.status + 0 = 0 and q.waits_for is distinct from 'fallback' offset 0) q
- where (select true from "notifyq".channel_states c where c.paused_at is not null order by c.channel limit 1)
+ where $3::uuid > '00000000-0000-0000-0000-000000000000'::uuid
+    or (select true from "notifyq".channel_states c where c.paused_at is not null order by c.channel limit 1)
     or (select l.paused_at from "notifyq".tenant_limits l where l.tenant = $1) is not null
     or $1 = chr(10) and (select true from "notifyq".tenant_limits l where l.paused_at is not null order by l.tenant limit 1);
 

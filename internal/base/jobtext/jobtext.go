@@ -3,7 +3,9 @@ package jobtext
 
 import (
 	"cmp"
+	"maps"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -35,6 +37,13 @@ var reasons = map[string]string{
 	"unreachable no_contact":      "The user has no address on this channel",
 	"unreachable preference":      "Turned off in the user's preferences",
 	"unreachable unknown_user":    "The user does not exist",
+}
+
+// Codes returns the reasons that notifyq gives to cancelled jobs, in order.
+func Codes() []string {
+	codes := append(slices.Collect(maps.Keys(reasons)), "digested")
+	slices.Sort(codes)
+	return slices.DeleteFunc(codes, func(code string) bool { return strings.Contains(code, " ") })
 }
 
 // IsFreeText reports whether an operator or the application wrote a cancelled job's reason.
