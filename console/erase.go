@@ -187,17 +187,21 @@ func (req *request) confirmErasure(client *notifyq.Client, params notifyq.EraseP
 	ctx, cancel := req.erasureContext()
 	defer cancel()
 
-	// The library's warnings name users, so they must stay out of the result's cookie.
-	ctx, _ = req.client.WithWarnings(ctx)
+	// Users' IDs must stay out of the result's cookie.
+	ctx, allWarnings := req.client.WithWarnings(ctx)
+	options := action.Options{MaskUser: func(_, _ string) string { return "" }, AllTenants: req.viewer.Tenant == nil}
 
 	params.Operation = op
-	erased, err := erase.Person(ctx, core.Of(client).With(action.Options{AllTenants: req.viewer.Tenant == nil}), params)
+	erased, err := erase.Person(ctx, core.Of(client).With(options), params)
 	moved := errors.Is(err, notifyq.ErrTenantMoved)
 	if err != nil && !moved {
 		return err
 	}
 
 	warnings := []string{erased.Warning}
+	if len(page.Users) == 0 { // the next page cannot list the users who remain
+		warnings[0] = allWarnings()
+	}
 	if moved {
 		warnings = append(warnings, "The erasure is incomplete, because the tenant has moved. Repeat it in the console of the tenant's new database.")
 	} else if erased.InFlight > 0 {

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"net/http"
 	"strings"
 	"time"
@@ -14,9 +15,10 @@ type searchPage struct {
 	Query     string // the search term
 	Jobs      jobRows
 	Users     []userRow
-	Next      string    // the cursor of the next page
-	Paged     bool      // newer jobs may match
-	ScannedTo time.Time // set if the scan stopped before the page was full
+	Entries   part[[]notifyq.Suppression] // of the term as an address
+	Next      string                      // the cursor of the next page
+	Paged     bool                        // newer jobs may match
+	ScannedTo time.Time                   // set if the scan stopped before the page was full
 }
 
 // searchForm serves the empty form. Searches use POST to keep personal data out of URLs.
@@ -58,6 +60,16 @@ func (s *site) serveSearch(req *request) error {
 	singleJob := len(page.Jobs) == 1 && cursor == "" && page.Next == ""
 	if singleJob && results.Users == nil {
 		return req.redirect("jobs/" + page.Jobs[0].ID.String())
+	}
+
+	if cursor == "" {
+		results.Entries = loadOne(req.ctx(), req.parts, func(ctx context.Context) ([]notifyq.Suppression, error) {
+			entries, _, err := req.client.Suppressions().List(ctx, notifyq.SuppressionFilter{Address: results.Query}, 0, "")
+			if isInvalid(err) { // the term is no address
+				return nil, nil
+			}
+			return entries, err
+		})
 	}
 
 	results.Jobs = req.rowsOf(page.Jobs)

@@ -64,7 +64,20 @@ func (p *jobPage) Redrivable() bool {
 	// Explain has no advice for a job that was withdrawn or is not needed.
 	withdrawn := len(p.Causes) > 0 && p.Causes[0].Do == ""
 
-	return !expired && !replacedByFallback && !withdrawn
+	return !expired && !replacedByFallback && !withdrawn && !p.hasCause(notifyqtype.CauseAddressSuppressed)
+}
+
+func (p *jobPage) hasCause(codes ...notifyq.CauseCode) bool {
+	return slices.ContainsFunc(p.Causes, func(c shownCause) bool { return slices.Contains(codes, c.Code) })
+}
+
+// RedriveEffect describes what the "Redrive" button does.
+func (p *jobPage) RedriveEffect() string {
+	const requeues = "The job is requeued and its attempt count is reset."
+	if p.Status == notifyq.StatusFailed && p.hasCause(notifyqtype.CauseAddressRefused, notifyqtype.CauseSuppressed) {
+		return requeues + " Its address is unblocked, and gets other messages again too."
+	}
+	return requeues
 }
 
 // addDelivery adds the cause for the job's delivery state. It replaces the provider's acceptance, unless that cause also
@@ -79,7 +92,9 @@ func (p *jobPage) addDelivery(c shownCause) {
 		p.Causes = slices.DeleteFunc(p.Causes, func(c shownCause) bool { return c.Code == notifyq.CauseSent })
 	}
 
-	c.Do = "" // the page shows the reports
+	// The page shows the reports.
+	c.Do = ""
+	c.Command = ""
 	p.Causes = slices.Insert(p.Causes, 0, c)
 }
 
@@ -103,24 +118,22 @@ func (p *jobPage) Tone() string {
 	switch {
 	case sent && isBadDelivery(p.DeliveryState):
 		return "bad"
-	case sent && p.Warning != "":
+	case sent && p.Warning != "", p.Status == notifyq.StatusPending && p.hasCause(notifyqtype.CauseAddressSuppressed, notifyqtype.CauseAddressRefused):
 		return "warn"
 	default:
 		return stateClass(p.Status)
 	}
 }
 
-// WaitsForOperator reports whether the job is waiting for its group to be resumed, or for the decision about a copy of the database.
+// WaitsForOperator reports whether making the job due would not send it, because an operator must act first.
 func (p *jobPage) WaitsForOperator() bool {
-	return slices.ContainsFunc(p.Causes, func(c shownCause) bool {
-		return c.Code == notifyqtype.CauseGroupPaused || c.Code == notifyqtype.CauseDatabaseCopied
-	})
+	return p.hasCause(notifyqtype.CauseGroupPaused, notifyqtype.CauseDatabaseCopied, notifyqtype.CauseAddressSuppressed, notifyqtype.CauseAddressRefused)
 }
 
 // Condition describes when a pending job becomes due, or returns "" if only its due time matters.
 func (p *jobPage) Condition() string {
 	switch {
-	case slices.ContainsFunc(p.Causes, func(c shownCause) bool { return c.Code == notifyqtype.CauseDatabaseCopied }):
+	case p.hasCause(notifyqtype.CauseDatabaseCopied):
 		return "When the copy of the database is released"
 	case heldIndefinitely(&p.Job):
 		return "When the group is resumed"
@@ -402,8 +415,8 @@ func (req *request) withLink(cause *notifyq.Cause, job *notifyq.Job) shownCause 
 		return shownCause{Cause: *cause, Link: "policies", To: "View category policies"}
 	case notifyqtype.CauseTenantPaused, notifyqtype.CauseTenantRate, notifyqtype.CauseTenantQuota:
 		return shownCause{Cause: *cause, Link: "tenants" + tenantQuery(job.Tenant), To: "View the tenant's limits"}
-	case notifyqtype.CauseSuppressed:
-		return shownCause{Cause: *cause, Link: "suppressions", To: "View suppressions"}
+	case notifyqtype.CauseSuppressed, notifyqtype.CauseAddressSuppressed, notifyqtype.CauseAddressRefused:
+		return shownCause{Cause: *cause, Link: "suppressions?job=" + job.ID.String(), To: "View the address's entries"}
 	case notifyqtype.CauseDigested:
 		return shownCause{Cause: *cause, Link: "jobs/" + job.DigestID.String(), To: "View the digest"}
 	case notifyq.CauseChannelPaused, notifyqtype.CauseChannelBudget, notifyq.CauseNoWorker, notifyqtype.CauseWorkerGone, notifyqtype.CauseBehind:

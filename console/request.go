@@ -143,15 +143,17 @@ func (req *request) loadTagger() tagger {
 	return loadOne(req.ctx(), req.parts, req.client.RecipientTagger)
 }
 
-// result returns the warnings of this request, or else the result of the action that redirected to it.
+// result returns the result of the action that redirected to this request, with the request's own warnings.
 func (req *request) result() form.Result {
 	if req.warnings == nil {
 		return form.Result{}
 	}
-	if own := req.warnings(); own != "" {
-		return form.Result{Warning: own}
+
+	result := form.TakeResult(req.w, req.r)
+	if own := req.warnings(); !strings.Contains(result.Warning, own) {
+		result.Warning = strings.TrimSpace(result.Warning + " " + own)
 	}
-	return form.TakeResult(req.w, req.r)
+	return result
 }
 
 // done ends an action that changed something. The given page shows the message once.

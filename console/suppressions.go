@@ -6,11 +6,14 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 var errNoSuppression = &pageError{
@@ -19,12 +22,19 @@ var errNoSuppression = &pageError{
 	Do:     "The suppression has expired or was already removed, or it was added again after you opened the page. Check the list.",
 }
 
+var errErasedAddress = &pageError{
+	status: http.StatusNotFound,
+	title:  "The job's address was erased",
+	Do:     "If you know the address, search the suppression list for it.",
+}
+
 // suppressionsPage is the list or the form for a new entry.
 type suppressionsPage struct {
 	formData
 	Entries []notifyq.Suppression
 	Next    url.Values // the form that requests the next page
 	AsOf    stamp
+	Job     *notifyq.Job // set if the list has only the entries of its address
 }
 
 // Reasons returns the options of the reason menu.
@@ -68,12 +78,20 @@ func (s *site) serveSuppressions(req *request) error {
 		Reason:   notifyq.SuppressionReason(form.Get("Kind")),
 	}
 
+	job, err := req.linkedJob()
+	if err != nil {
+		return err
+	}
+	if job != nil {
+		filter = notifyq.SuppressionFilter{Address: job.Recipient, Tenant: job.Tenant}
+	}
+
 	asOf, err := req.newStamp()
 	if err != nil {
 		return err
 	}
 
-	page := suppressionsPage{formData: form, AsOf: asOf}
+	page := suppressionsPage{formData: form, AsOf: asOf, Job: job}
 	entries, next, err := req.listSuppressions(filter, form.Get("Cursor"))
 	if err := page.showInvalid(err); err != nil {
 		return err
@@ -87,6 +105,28 @@ func (s *site) serveSuppressions(req *request) error {
 
 	req.render(form.status(), "suppressions", "Suppressions", page)
 	return nil
+}
+
+// linkedJob returns the job whose address the URL selects, or nil. The address itself must stay out of URLs.
+func (req *request) linkedJob() (*notifyq.Job, error) {
+	query := req.r.URL.Query()
+	if !query.Has("job") {
+		return nil, nil
+	}
+
+	id, err := uuid.Parse(query.Get("job"))
+	if err != nil {
+		return nil, errNoJob
+	}
+
+	job, err := req.client.Get(req.ctx(), id)
+	if err != nil {
+		return nil, replaceNotFound(err, errNoJob)
+	}
+	if !job.ErasedAt.IsZero() {
+		return nil, errErasedAddress
+	}
+	return &job, nil
 }
 
 // listSuppressions adds the entries for all tenants to those of an address in one tenant, because they stop its jobs too.
@@ -150,6 +190,9 @@ func (s *site) addSuppression(req *request) error {
 
 	page := suppressionsPage{formData: form}
 	op := form.operation(req)
+	if rule := typoRule(channel, entry.Address); rule != "" {
+		form.Errors["Address"] = rule
+	}
 	if len(form.Errors) > 0 {
 		return req.showSuppressionForm(page)
 	}
@@ -166,6 +209,21 @@ func (s *site) addSuppression(req *request) error {
 		return req.unchanged("suppressions", "The address was already suppressed.")
 	}
 	return req.done("suppressions", "Address suppressed.")
+}
+
+// typoRule refuses what a person cannot have meant. The library accepts it, because a gateway may take IDs as recipients.
+func typoRule(channel notifyq.Channel, text string) string {
+	if text == "" || address.BlockRule(string(channel), text) != "" { // the library has a more exact rule
+		return ""
+	}
+
+	switch {
+	case store.Covers(string(notifyq.ChannelEmail), string(channel)) && !strings.Contains(text, "@"):
+		return "must be an email address"
+	case store.Covers(string(notifyq.ChannelSMS), string(channel)) && !strings.ContainsAny(text, "0123456789"):
+		return "must be a phone number"
+	}
+	return ""
 }
 
 // suppress adds an entry, and reports whether it is new or now lasts longer.

@@ -20,6 +20,9 @@ var waitLabels = map[notifyq.CauseCode]string{
 
 	notifyqtype.CauseDatabaseCopied: "Came with a copy of the database",
 
+	notifyqtype.CauseAddressSuppressed: "Address suppressed",
+	notifyqtype.CauseAddressRefused:    "Address suppressed",
+
 	notifyqtype.CauseGroupPaused:  "Group paused",
 	notifyqtype.CauseTenantPaused: "Tenant paused",
 	notifyq.CauseChannelPaused:    "Channel paused",

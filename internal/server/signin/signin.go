@@ -394,20 +394,28 @@ func isKeyRefused(err error) bool {
 
 // renderError renders the page for an error that signing in cannot fix.
 func (h *handler) renderError(w http.ResponseWriter, r *http.Request, err error) {
+	// The user must know that the action was not performed.
+	refuse := func(p page) {
+		if r.Method == http.MethodPost {
+			p.Text = "Nothing was changed. " + p.Text
+		}
+		h.renderPage(w, r, p)
+	}
+
 	switch {
 	case errors.Is(err, auth.ErrUnknownHost):
 		h.renderPage(w, r, unknownHostPage)
 	case errors.Is(err, auth.ErrCrossOrigin):
 		h.renderPage(w, r, crossOriginPage)
 	case errors.Is(err, quota.ErrShare):
-		h.renderPage(w, r, overQuotaPage)
+		refuse(overQuotaPage)
 	case errors.Is(err, quota.ErrFull):
-		h.renderPage(w, r, busyPage)
+		refuse(busyPage)
 	case r.Context().Err() != nil:
 		w.WriteHeader(httpserver.StatusClientGone)
 	default:
 		httpserver.Explain(r.Context(), store.Describe(err))
-		h.renderPage(w, r, h.failurePage(err))
+		refuse(h.failurePage(err))
 	}
 }
 

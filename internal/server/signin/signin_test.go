@@ -316,6 +316,8 @@ func TestSignInReturns503WhenDatabaseIsDown(t *testing.T) {
 		require.Equal(t, http.StatusServiceUnavailable, a.status)
 		require.Contains(t, a.body, "The database is unavailable")
 	}
+	require.Contains(t, b.signIn(t, operator, "").body, "Nothing was changed")
+	require.NotContains(t, b.get(t, "channels").body, "Nothing was changed")
 }
 
 func TestLoopbackIsAllowedWithoutKeys(t *testing.T) {
