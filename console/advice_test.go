@@ -39,6 +39,9 @@ func TestPagesOfACopyNameTheCommandThatReleasesIt(t *testing.T) {
 	require.Contains(t, group, "notifyq copy release")
 	require.NotContains(t, group, "In progress")
 
+	b.worker("allowlisted", "1 second")
+	require.Contains(t, b.get("groups?name=sale"), "In progress", "a worker that does not record the copy holds nothing")
+
 	require.NoError(t, b.client.ReleaseCopy(t.Context(), notifyq.Operation{}))
 	require.Contains(t, b.get("groups?name=sale"), "In progress")
 	b.deliver(nil)
@@ -79,6 +82,7 @@ func TestScheduledJobSaysThatItsAddressIsSuppressed(t *testing.T) {
 	b := open(t, console.Options{})
 	b.suppress("", "ann@example.com")
 	b.suppress("", "bob@example.com")
+	b.suppress("zeta", "ann@example.com")
 
 	_, found := b.post("find", url.Values{"q": {"Ann@example.com"}})
 	require.Contains(t, found, "The address is suppressed")
@@ -116,6 +120,29 @@ func TestJobSaysThatItsUserHasOptedOutUnlessItIsEssential(t *testing.T) {
 		receipt := b.schedule(notifyq.Notification{IdempotencyKey: "receipt" + user, Category: "receipts", User: user})
 		require.NotContains(t, b.pageOf(receipt), "suppression list")
 	}
+}
+
+func TestJobOfAUserWhoMayHaveMovedKeepsItsButtons(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	b.suppress("", "ann@example.com")
+
+	page := b.pageOf(b.schedule(notifyq.Notification{IdempotencyKey: "k", User: "ann", Delay: time.Hour}))
+	require.Contains(t, page, "The job is not sent to that address")
+	require.Contains(t, page, "Send now")
+}
+
+func TestDeadLetterSaysThatItsRedriveUnblocksTheAddress(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	id := b.deadLetters("", "k", 1)[0]
+	b.schedule(notifyq.Notification{IdempotencyKey: "refused"})
+	b.deliver(errNoMailbox)
+
+	page := b.get("jobs/" + id.String())
+	require.Contains(t, page, "Its address is unblocked")
+	b.formWithButton(page, "Redrive").submit()
+	require.Zero(t, b.countRows("suppressions"))
 }
 
 func TestPauseOfATenantLinksToTheEndpointsThatGoOn(t *testing.T) {

@@ -53,15 +53,6 @@ func (s *site) serveSearch(req *request) error {
 		}
 	}
 
-	// Go straight to the only user or job that matches.
-	if len(results.Users) == 1 && results.Users[0].ownsAll(page.Jobs) {
-		return req.redirect(results.Users[0].URL())
-	}
-	singleJob := len(page.Jobs) == 1 && cursor == "" && page.Next == ""
-	if singleJob && results.Users == nil {
-		return req.redirect("jobs/" + page.Jobs[0].ID.String())
-	}
-
 	if cursor == "" {
 		results.Entries = loadOne(req.ctx(), req.parts, func(ctx context.Context) ([]notifyq.Suppression, error) {
 			entries, _, err := req.client.Suppressions().List(ctx, notifyq.SuppressionFilter{Address: results.Query}, 0, "")
@@ -70,6 +61,15 @@ func (s *site) serveSearch(req *request) error {
 			}
 			return entries, err
 		})
+	}
+
+	// Go straight to the only user or job that matches. A user's page shows her entries itself.
+	if len(results.Users) == 1 && results.Users[0].ownsAll(page.Jobs) {
+		return req.redirect(results.Users[0].URL())
+	}
+	singleJob := len(page.Jobs) == 1 && cursor == "" && page.Next == ""
+	if singleJob && results.Users == nil && len(results.Entries.Value) == 0 {
+		return req.redirect("jobs/" + page.Jobs[0].ID.String())
 	}
 
 	results.Jobs = req.rowsOf(page.Jobs)

@@ -64,7 +64,15 @@ func (p *jobPage) Redrivable() bool {
 	// Explain has no advice for a job that was withdrawn or is not needed.
 	withdrawn := len(p.Causes) > 0 && p.Causes[0].Do == ""
 
-	return !expired && !replacedByFallback && !withdrawn && !p.hasCause(notifyqtype.CauseAddressSuppressed)
+	// Explain has no command for a job that a worker would then cancel.
+	wouldBeCancelled := p.hasCause(notifyqtype.CauseAddressSuppressed) && p.Causes[0].Command == ""
+
+	return !expired && !replacedByFallback && !withdrawn && !wouldBeCancelled
+}
+
+// isStoppedByList reports whether the suppression list is sure to stop a pending job.
+func (p *jobPage) isStoppedByList() bool {
+	return len(p.Causes) > 0 && (p.Causes[0].Code == notifyqtype.CauseAddressSuppressed || p.Causes[0].Code == notifyqtype.CauseAddressRefused)
 }
 
 func (p *jobPage) hasCause(codes ...notifyq.CauseCode) bool {
@@ -74,7 +82,7 @@ func (p *jobPage) hasCause(codes ...notifyq.CauseCode) bool {
 // RedriveEffect describes what the "Redrive" button does.
 func (p *jobPage) RedriveEffect() string {
 	const requeues = "The job is requeued and its attempt count is reset."
-	if p.Status == notifyq.StatusFailed && p.hasCause(notifyqtype.CauseAddressRefused, notifyqtype.CauseSuppressed) {
+	if p.hasCause(notifyqtype.CauseAddressRefused, notifyqtype.CauseSuppressed) {
 		return requeues + " Its address is unblocked, and gets other messages again too."
 	}
 	return requeues
@@ -118,7 +126,7 @@ func (p *jobPage) Tone() string {
 	switch {
 	case sent && isBadDelivery(p.DeliveryState):
 		return "bad"
-	case sent && p.Warning != "", p.Status == notifyq.StatusPending && p.hasCause(notifyqtype.CauseAddressSuppressed, notifyqtype.CauseAddressRefused):
+	case sent && p.Warning != "", p.isStoppedByList():
 		return "warn"
 	default:
 		return stateClass(p.Status)
@@ -127,7 +135,7 @@ func (p *jobPage) Tone() string {
 
 // WaitsForOperator reports whether making the job due would not send it, because an operator must act first.
 func (p *jobPage) WaitsForOperator() bool {
-	return p.hasCause(notifyqtype.CauseGroupPaused, notifyqtype.CauseDatabaseCopied, notifyqtype.CauseAddressSuppressed, notifyqtype.CauseAddressRefused)
+	return p.hasCause(notifyqtype.CauseGroupPaused, notifyqtype.CauseDatabaseCopied) || p.isStoppedByList()
 }
 
 // Condition describes when a pending job becomes due, or returns "" if only its due time matters.

@@ -97,6 +97,10 @@ func (s *site) serveSuppressions(req *request) error {
 		return err
 	}
 
+	if job != nil { // an empty tenant has selected all tenants
+		entries = slices.DeleteFunc(entries, func(s notifyq.Suppression) bool { return !s.AllTenants && s.Tenant != job.Tenant })
+	}
+
 	page.Entries = entries
 	if next != "" {
 		page.Next = form.Values

@@ -164,7 +164,7 @@ type Hold struct {
 // CauseSuppressed means that the recipient was on the suppression list.
 const CauseSuppressed CauseCode = "suppressed"
 
-// Causes for a job whose address is suppressed now. They come first for a pending job, and last for one that has failed or bounced.
+// Causes for a job whose address is suppressed now. They come first if that is sure to stop a pending job, and otherwise last.
 const (
 	CauseAddressSuppressed CauseCode = "address_suppressed" // by an entry or an opt-out that a redrive does not remove
 	CauseAddressRefused    CauseCode = "address_refused"    // only by a provider's refusal

@@ -65,9 +65,7 @@ func (s *snapshot) copyProblems() []notifyqtype.Problem {
 
 // heldByCopy reports whether the job waits for the decision about a copy, or for its sweep.
 func (s *jobState) heldByCopy() bool {
-	// A worker that runs without recording the copy has a list of allowed recipients, and holds nothing.
-	willHold := s.origin.Foreign && s.channelWorkers().running == 0
-	undecided := willHold || (s.origin.Holds() && s.origin.StopsJob(s.Job.ID))
+	undecided := s.origin.HoldsBeside(s.Workers) && s.origin.StopsJob(s.Job.ID)
 	return s.Job.Status == notifyqtype.StatusPending && (undecided || s.Job.WaitsFor == store.WaitsForCopy)
 }
 

@@ -46,7 +46,7 @@ func (s *jobState) concernsSuppressions() bool {
 	}
 }
 
-// withSuppression puts the suppression first for a pending job, because no other cause matters while it stays.
+// withSuppression puts the suppression first if it is sure to stop the job, because no other cause matters while it stays.
 func (s *jobState) withSuppression(causes []jobCause) []jobCause {
 	code := notifyqtype.CauseAddressSuppressed
 	if s.stop.Redrivable {
@@ -56,7 +56,7 @@ func (s *jobState) withSuppression(causes []jobCause) []jobCause {
 	switch {
 	case s.stop.Reason == "":
 		return causes
-	case s.Job.Status == notifyqtype.StatusPending:
+	case s.willBeStopped():
 		return slices.Insert(causes, 0, s.cause(code))
 	case s.stop.Redrivable && s.Job.Reason == notifyqtype.ReasonSuppressed: // the outcome says so
 		return causes
@@ -64,10 +64,28 @@ func (s *jobState) withSuppression(causes []jobCause) []jobCause {
 	return append(causes, s.cause(code))
 }
 
+// mayMove reports whether the job's user could have another address by now. Her opt-outs would follow her.
+func (s *jobState) mayMove() bool {
+	return s.Job.User != "" && s.stop.Reason != notifyqtype.SuppressionUnsubscribe
+}
+
+// willBeStopped is false for a job that may go to another address, or may not be needed.
+func (s *jobState) willBeStopped() bool {
+	return s.Job.Status == notifyqtype.StatusPending && !s.mayMove() && !s.waitsForPrimary()
+}
+
 // cancelsRedrive reports whether a worker would cancel the job after a redrive.
-func (s *jobState) cancelsRedrive() bool { return s.stop.Reason != "" && !s.stop.Redrivable }
+func (s *jobState) cancelsRedrive() bool {
+	return s.stop.Reason != "" && !s.stop.Redrivable && !s.mayMove()
+}
 
 var removeBeforeRedrive = Advice{Do: "Do not redrive the job while its address is suppressed. A worker would cancel it for good."}
+
+const notSentThere = " The job is not sent to that address unless the entry is removed."
+
+func (s *jobState) mayBeRedriven() bool {
+	return s.Job.Status != notifyqtype.StatusSent && s.Redrivable()
+}
 
 func describeAddressSuppressed(state *jobState) notifyqtype.Cause {
 	cause := notifyqtype.Cause{
@@ -76,9 +94,11 @@ func describeAddressSuppressed(state *jobState) notifyqtype.Cause {
 	}
 
 	switch {
-	case state.Job.Status == notifyqtype.StatusPending:
+	case state.willBeStopped():
 		cause.Text += " The job will be cancelled unless the entry is removed."
-	case state.Redrivable():
+	case state.Job.Status == notifyqtype.StatusPending:
+		cause.Text += notSentThere
+	case state.mayBeRedriven():
 		cause.Text += " A redrive does not remove that entry."
 	}
 
@@ -95,9 +115,11 @@ func describeAddressRefused(state *jobState) notifyqtype.Cause {
 	}
 
 	switch {
-	case state.Job.Status == notifyqtype.StatusPending:
+	case state.willBeStopped():
 		cause.Text += " The job will fail unless the entry is removed."
-	case state.Job.Status == notifyqtype.StatusFailed && state.Redrivable():
+	case state.Job.Status == notifyqtype.StatusPending:
+		cause.Text += notSentThere
+	case state.mayBeRedriven():
 		cause.Do = "A redrive of this job removes that entry."
 	}
 	return cause

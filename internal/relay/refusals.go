@@ -33,9 +33,10 @@ const (
 
 // refusals is the part of a throttle that decides whether a rate helps.
 type refusals struct {
-	pressure      int
-	calmGap       time.Duration // of the highest rate with at most half pressure; 0 after full pressure
-	leftToCircuit bool          // 502 and 503 set no rate
+	pressure          int
+	calmGap           time.Duration // of the highest rate with at most half pressure; 0 after full pressure
+	loweredByOverload bool          // one 502 must not end a low rate that 429s have set
+	leftToCircuit     bool          // 502 and 503 set no rate
 }
 
 func (r Result) isOverload() bool {
@@ -58,7 +59,7 @@ func (e *endpoint) slowDown(event *Event, result Result, now time.Time) bool {
 	}
 
 	if result.isOverload() {
-		if e.circuit.open || t.Gap() > longestOverloadGap {
+		if e.circuit.open || (t.loweredByOverload && t.Gap() > longestOverloadGap) {
 			t.leftToCircuit = true
 			t.removeRate()
 		}
@@ -72,6 +73,7 @@ func (e *endpoint) slowDown(event *Event, result Result, now time.Time) bool {
 
 	if event.Throttles < tellingRefusals && (t.Active() || t.pressure == fullPressure) {
 		t.lowerRate(result.RetryAfter, now)
+		t.loweredByOverload = result.isOverload()
 	}
 	t.recordRefused(event.ID, result.RetryAfter, now)
 

@@ -169,6 +169,18 @@ func TestRetryAfterOfA503HoldsOnlyItsEvents(t *testing.T) {
 	require.Greater(t, f.published, 580)
 }
 
+func TestOne502KeepsARateThat429sHaveSet(t *testing.T) {
+	t.Parallel()
+	f := newFleet(byLane, 1, tokenBucket(0.2, 1), 0)
+	f.add(100)
+	f.runFor(2 * time.Minute)
+
+	ep := f.relays[0].ep
+	require.Greater(t, ep.throttle.Gap(), longestOverloadGap)
+	ep.recordResult(f.event(), Result{Class: Unknown, Status: 502}, f.now)
+	require.True(t, ep.throttle.Active())
+}
+
 func TestOnlySomeFailuresAreFree(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {

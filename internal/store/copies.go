@@ -5,6 +5,7 @@ package store
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -41,6 +42,12 @@ type Origin struct {
 
 // Holds reports whether older work waits for a decision.
 func (o Origin) Holds() bool { return !o.CopiedAt.IsZero() && o.Decision == "" }
+
+// HoldsBeside is like Holds, and is also true for a copy that its first worker will record. A worker that runs without recording
+// it has a list of allowed recipients, and holds nothing.
+func (o Origin) HoldsBeside(workers []KnownWorker) bool {
+	return o.Holds() || (o.Foreign && !slices.ContainsFunc(workers, func(w KnownWorker) bool { return w.Alive }))
+}
 
 // isUndecided is like Holds, and is also true for a copy that nobody has recorded.
 func (o Origin) isUndecided() bool { return o.Foreign || o.Holds() }

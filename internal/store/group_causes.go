@@ -61,20 +61,36 @@ func (s *Store) GroupPauses(ctx context.Context, pool *pgxpool.Pool, group Group
 		st = allTenantsPausesSQL
 	}
 
-	origin, err := s.Origin(ctx, pool)
+	heldBefore, err := s.firstUnheldJob(ctx, pool)
 	if err != nil {
 		return GroupPauses{}, err
-	}
-
-	heldBefore := uuid.Nil
-	if origin.isUndecided() {
-		heldBefore = origin.FirstOwnJob()
 	}
 
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(st), group.Tenant, group.Name, pgUUID(heldBefore)).QueryRow(scanInto(&pauses.Channel, &pauses.Tenant, &pauses.Copy))
 	})
 	return pauses, err
+}
+
+// firstUnheldJob returns the lowest ID of a job that does not wait for the decision about a copy.
+func (s *Store) firstUnheldJob(ctx context.Context, pool *pgxpool.Pool) (uuid.UUID, error) {
+	origin, err := s.Origin(ctx, pool)
+	if err != nil {
+		return uuid.Nil, err
+	}
+
+	var workers []KnownWorker
+	if origin.Foreign {
+		workers, err = s.Workers(ctx, pool)
+		if err != nil {
+			return uuid.Nil, err
+		}
+	}
+
+	if !origin.HoldsBeside(workers) {
+		return uuid.Nil, nil
+	}
+	return origin.FirstOwnJob(), nil
 }
 
 const groupRedrivableTemplate = `

@@ -105,7 +105,7 @@ func (p *planTables) checkGroups(t *testing.T) {
 		"spellings":          {sql: sql(groupSpellingsSQL), args: []any{AllTenants, cases}, reads: []string{"notifications_group"}},
 		"tenant's spellings": {sql: sql(tenantGroupSpellingsSQL), args: []any{"", cases}, reads: []string{"notifications_tenant_group"}},
 		"pauses": {
-			sql: sql(groupPausesSQL), args: []any{"many", "k5"},
+			sql: sql(groupPausesSQL), args: []any{"many", "k5", pgUUID(uuid.Nil)},
 			reads: []string{"channel_states_pkey", "tenant_limits_pkey", "notifications_group", queueByID},
 		},
 		"redrivable": {
