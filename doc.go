@@ -92,6 +92,8 @@
 //   - Requeue failed jobs: [Client.Redrive], [Client.RedriveMany]
 //   - Requeue them in the background: [Client.StartRedrive], [Client.GetRedrive], [Client.Redrives],
 //     [Client.PauseRedrive], [Client.ResumeRedrive], [Client.CancelRedrive]
+//   - Handle refused notices from SQL: [Client.ListRefusedRequests], [Client.RetryRequests], [Client.DiscardRequests]
+//   - Stop waiting notices from SQL: [Client.StopRequests]
 //   - Learn whether an action probably missed its target: [Client.WithWarnings]
 //
 // To control delivery:

@@ -136,6 +136,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"POST /redrives/{id}/pause", "POST /redrives/{id}/resume", "POST /redrives/{id}/cancel",
 		"GET /status", "GET /notifications/{id}/history", "GET /events/parked", "POST /events/{id}/retry", "POST /events/retry",
 		"GET /events/blocked", "POST /events/{id}/discard", "GET /events/failing", "POST /events/discard",
+		"GET /notice-requests/refused", "POST /notice-requests/retry", "POST /notice-requests/discard", "POST /notice-requests/stop",
 		"POST /notifications/cancel", "POST /notifications/{id}/cancel", "POST /notifications/{id}/send-now",
 		"POST /notifications/{id}/reveal", "POST /recipients/erase",
 		"POST /notifications/cancel-by-key", "GET /groups", "GET /groups/{group}", "POST /groups/{group}/pause", "POST /groups/{group}/resume", "POST /groups/{group}/cancel",
@@ -177,7 +178,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 			}
 		}
 	}
-	require.Equal(t, 41, tried)
+	require.Equal(t, 44, tried)
 }
 
 func TestJobHasTheDocumentedMembers(t *testing.T) {

@@ -139,6 +139,7 @@ func (a *apiHandler) routes() []route.Route {
 		a.jobRoutes(),
 		a.operatorRoutes(),
 		groupRoutes(),
+		noticeRequestRoutes(),
 		a.channelRoutes(),
 		a.redriveRoutes(),
 		eventRoutes(),

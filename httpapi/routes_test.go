@@ -146,6 +146,10 @@ POST   /webhook-endpoints/{name}/disable       -       401    401     403      4
 POST   /webhook-endpoints/{name}/rotate-secret -       401    401     403      403  404     404  404   404   404
 POST   /webhook-endpoints/{name}/test          -       401    401     403      403  404     404  404   404   404
 POST   /webhook-endpoints/{name}/replay        -       401    401     403      403  404     404  404   404   404
+GET    /notice-requests/refused                -       401    401     403      200  403     200  200   200   200
+POST   /notice-requests/retry                  -       401    401     403      403  200     200  200   200   200
+POST   /notice-requests/discard                -       401    401     403      403  200     200  200   200   200
+POST   /notice-requests/stop                   -       401    401     403      403  200     200  200   200   200
 GET    /events/parked                          -       401    401     403      403* 403     403* 403*  403*  200
 GET    /events/blocked                         -       401    401     403      403* 403     403* 403*  403*  200
 POST   /events/{id}/discard                    -       401    401     403      403  403*    403* 403*  403*  404
@@ -250,6 +254,9 @@ func (c *cell) ask(t *testing.T, s *server) testResponse {
 		"/notifications/{id}/reveal":   `{"reason":"ticket"}`,
 		"/notifications/cancel":        `{"recipient":"{recipient}","until":"` + c.prepared + `"}`,
 		"/recipients/erase":            `{"recipient":"{recipient}"}`,
+		"/notice-requests/retry":       `{}`,
+		"/notice-requests/discard":     `{"dryRun":true}`,
+		"/notice-requests/stop":        `{"category":"unused"}`,
 		"/events/discard":              `{"topic":"t","dryRun":true}`,
 
 		"/notifications/cancel-by-key": `{"idempotencyKey":"{key}"}`,

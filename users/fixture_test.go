@@ -32,6 +32,7 @@ func TestMain(m *testing.M) {
 		},
 		"a distributed table cannot have a trigger": {
 			"TestRequestThatExpiresWhileItIsAppliedKeepsItsItem",
+			"TestStopCancelsTheJobOfARequestThatAWorkerIsApplying",
 		},
 		"a node takes its snapshot when the transaction first reaches it": {
 			"TestRetractAndNotifyTakeTurns",

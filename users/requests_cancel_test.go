@@ -2,7 +2,6 @@ package users_test
 
 import (
 	"context"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -18,17 +17,15 @@ import (
 	"github.com/notifyq/notifyq/users"
 )
 
-// stopAsAdvised runs the statement of the guide's section that a warning names.
-func (a *app) stopAsAdvised(warning string) {
+// stopAsAdvised does what the command at the end of a warning does.
+func (a *app) stopAsAdvised(warning string) notifyq.ChangedRequests {
 	a.t.Helper()
-	place := regexp.MustCompile(`"([^"]+)" in (docs/\S+\.md)`).FindStringSubmatch(warning)
-	require.NotNil(a.t, place, warning)
-	guide, err := os.ReadFile("../" + place[2])
-	require.NoError(a.t, err)
+	command := regexp.MustCompile(`notifyq requests stop -category (\w+)$`).FindStringSubmatch(warning)
+	require.NotNil(a.t, command, warning)
 
-	statement := regexp.MustCompile("(?s)# " + place[1] + "\n.*?```sql\n(.*?)```").FindSubmatch(guide)
-	require.NotNil(a.t, statement)
-	a.sql(strings.ReplaceAll(string(statement[1]), "notifyq.", "@@"))
+	done, err := a.queue.StopRequests(a.t.Context(), changeOf(notifyq.RequestFilter{Category: command[1]}))
+	require.NoError(a.t, err)
+	return done
 }
 
 func TestCancellationSaysHowToStopTheRequestsThatWait(t *testing.T) {
@@ -45,14 +42,18 @@ func TestCancellationSaysHowToStopTheRequestsThatWait(t *testing.T) {
 		advice = warning
 	}
 
-	a.stopAsAdvised(advice)
+	require.Empty(t, a.run(time.Hour)) // the cancellation has made room for two more jobs
+	stopped := a.stopAsAdvised(advice)
+	require.Equal(t, 7, stopped.Count)
+	require.Equal(t, 2, stopped.Jobs)
+
 	_, warning := a.cancelJobs(notifyq.ListParams{Category: "news"}, false)
 	require.Empty(t, warning)
 
 	require.Empty(t, a.run(time.Hour))
 	require.Empty(t, a.run(48*time.Hour))
 	require.Empty(t, a.requests())
-	require.Equal(t, 2, a.count("notifications"))
+	require.Equal(t, 4, a.count("notifications"))
 	require.Equal(t, 1, a.count("users where id = 'bob'"), "a sign-up outlasts its notice")
 }
 

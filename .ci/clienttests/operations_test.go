@@ -260,6 +260,7 @@ func (c *caller) users() {
 		notify-users {"idempotencyKey": "second", "category": "mention", "to": ["u1", "nobody"], "data": {"issue": "It"}}
 		add-suppression explain-user export-user`)
 	c.run(lists)
+	c.run("list-refused-requests retry-requests discard-requests stop-requests")
 	c.run("retract-user-notices retract-notices explain-user remove-device erase-user delete-category")
 }
 

@@ -61,6 +61,9 @@ type Options struct {
 	// WithoutSuppressionCap lets an operator add suppressions through a tenant's client, beyond that tenant's cap.
 	WithoutSuppressionCap bool
 
+	// WithoutRequestCount keeps CancelMany from counting the waiting notice requests, and from warning of them.
+	WithoutRequestCount bool
+
 	// WithGroupCanceller makes Explain say who cancelled a job's group and why, instead of the code group_cancelled.
 	WithGroupCanceller bool
 

@@ -229,11 +229,12 @@ var problemCases = map[notifyqtype.ProblemCode]struct {
 	notifyqtype.ProblemNoticesRefused: {
 		func(s *snapshot) {
 			s.notices = []store.NoticeGroup{
-				{Outcome: store.NoticeRefused, Category: "news", Count: 2, Error: "newUsers[0].addresses.EMAIL: secret@example.com is blocked"},
-				{Outcome: store.NoticeRefused, Category: "news", Count: 1, Error: "newUsers[1].addresses.EMAIL: bob@example.com is blocked"},
+				{Outcome: store.NoticeRefused, Tenant: "acme", Category: "news", Count: 2, Error: "newUsers[0].addresses.EMAIL: secret@example.com is blocked"},
+				{Outcome: store.NoticeRefused, Tenant: "acme", Category: "news", Count: 1, Error: "newUsers[1].addresses.EMAIL: bob@example.com is blocked"},
 			}
 		},
-		notifyqtype.HealthWarning, withAdvice, `Workers refused 3 notices from SQL in the category news: "newUsers[*].addresses.EMAIL: * is blocked".`, "",
+		notifyqtype.HealthWarning, withAdvice, `Workers refused 3 notices from SQL in the category news of tenant acme: "newUsers[*].addresses.EMAIL: * is blocked".`,
+		"notifyq requests retry -category news -tenant acme",
 	},
 	notifyqtype.ProblemNoticesUnreached: {
 		func(s *snapshot) {

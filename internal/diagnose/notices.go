@@ -67,7 +67,8 @@ func (s *snapshot) noticeProblem(group store.NoticeGroup) (notifyqtype.Problem, 
 	case group.Outcome == store.NoticeRefused:
 		problem.Code = notifyqtype.ProblemNoticesRefused
 		problem.Text = "Workers refused " + subject + `: "` + group.Error + `".`
-		problem.Do = "Correct the cause. Then retry or discard the refused rows of notice_requests."
+		problem.Do = "If the requests are wrong, run this command with discard instead of retry. Otherwise, correct the cause and retry them."
+		problem.Command = s.retryRequestsCommand(group)
 	case group.Outcome == store.NoticeUnreached:
 		problem.Code = notifyqtype.ProblemNoticesUnreached
 		problem.Text = subject + ` missed users: "` + group.Error + `".`
@@ -85,6 +86,13 @@ func (s *snapshot) noticeProblem(group store.NoticeGroup) (notifyqtype.Problem, 
 	return problem, true
 }
 
+func (s *snapshot) retryRequestsCommand(group store.NoticeGroup) string {
+	if s.tenant != nil && group.Tenant == "" { // a tenant's key cannot use -no-tenant
+		return requestsCommand("retry", nil, group.Category, "")
+	}
+	return requestsCommand("retry", &group.Tenant, group.Category, "")
+}
+
 func (s *snapshot) describeWaitingNotices(group store.NoticeGroup, subject string) (text, do string) {
 	text = "No worker has applied " + subject + "."
 	lastError := ` Last error: "` + group.Error + `".`
@@ -97,7 +105,8 @@ func (s *snapshot) describeWaitingNotices(group store.NoticeGroup, subject strin
 		text += fmt.Sprintf(" One has failed %s.", countNoun(group.Failures, "time")) + lastError
 		return text, "Look for notice.request_failed in the workers' logs. Ten failures refuse a request."
 	case group.Error != "":
-		return text + lastError, "Correct that cause. Workers try again within five minutes, and refuse a request after seven days."
+		return text + lastError, "Correct that cause. Workers try again within five minutes, and refuse a request after seven days. " +
+			"If the notices are no longer wanted, use notifyq requests stop."
 	}
 
 	return text, "Check for a backlog, or for users.task_failed in the workers' logs."

@@ -2,9 +2,11 @@ package diagnose
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/shell"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/base/warn"
 	"github.com/notifyq/notifyq/internal/store"
@@ -49,9 +51,31 @@ func (w WaitingRequests) Warning(advice string) string {
 	return strconv.Itoa(w.Count) + " requests of notify_json still wait. " + advice
 }
 
-// HowToStopRequests is the advice for requests that a cancellation has left.
-func HowToStopRequests(ctx context.Context) string {
+// HowToStopRequests is the advice for requests that a cancellation has left. A nil tenant means all. It ends with a command.
+func (r Reader) HowToStopRequests(ctx context.Context, tenant *string, category, group string) string {
+	if r.Tenant != nil { // the caller's key names the tenant
+		tenant = nil
+	}
+	if category == "" && group == "" {
+		category = "CATEGORY"
+	}
+
 	return "A waiting request can create further jobs. To stop it, " +
-		warn.Advice(ctx, "cancel its group, retract its notice,", "press “Cancel group” on its group's page, have the application retract its notice,") +
-		` or follow "Stop waiting notices" in docs/guides/run-service.md. Then cancel any new jobs.`
+		warn.Advice(ctx,
+			"cancel its group or retract its notice.",
+			"press “Cancel group” on its group's page, or have the application retract its notice.") +
+		" To stop all requests and pending jobs of a category or group: " + requestsCommand("stop", tenant, category, group)
+}
+
+// requestsCommand returns the command line for an action of "notifyq requests". A nil tenant adds no flag.
+func requestsCommand(action string, tenant *string, category, group string) string {
+	words := slices.Concat([]string{"notifyq", "requests", action}, optionalFlag("category", category), optionalFlag("group", group))
+	switch {
+	case tenant == nil:
+	case *tenant == "":
+		words = append(words, "-no-tenant")
+	default:
+		words = append(words, flagWith("tenant", *tenant)...)
+	}
+	return shell.Join(words...)
 }

@@ -16,7 +16,8 @@
 //
 //	Pre-send checks  rate_limits, categories, tenant_limits, tenant_admissions, budgets, suppressions, groups, digests, holds, channels, hooks
 //	Reads            jobs, list, recipients, diagnosis, group_causes, stats, tenant_usage, workers
-//	Operators        operations, confirmations, redrive, background_redrives, erase, erase_copies, auth, tenant_keys, tenant_senders
+//	Operators        operations, confirmations, redrive, background_redrives, request_changes, erase, erase_copies,
+//	                 auth, tenant_keys, tenant_senders
 //	Reports          reports, settle
 //	Events           events, parked_events, endpoints (the operator's); deliveries, tenant_endpoints (the tenants')
 //	Statements       store, columns, index_scan, citus

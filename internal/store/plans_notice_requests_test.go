@@ -2,6 +2,7 @@ package store
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -62,6 +63,16 @@ select `+planID+`, now(), now() + interval '1 h', i % 4 > 0, 'x', case when i % 
 	plans["count in group"] = count(countGroupRequestsSQL, GroupKey{Tenant: "t5", Name: "g"}, 100, "notice_requests_group")
 	plans["count in tenant"] = count(countTenantRequestsSQL, GroupKey{Tenant: "t5"}, 100, byKey)
 	plans["count all"] = count(countAllRequestsSQL, GroupKey{Tenant: AllTenants}, 1_000_000, due, postponed)
+
+	const ended = "notice_requests_ended"
+	scope := RequestScope{GroupKey: GroupKey{Tenant: AllTenants}, Until: lastTime}
+	plans["list refused"] = planned{sql: sql(listRefusedRequestsSQL), args: scope.args(time.Time{}, pgUUID(anID), 51), reads: []string{ended}, sorts: 1, most: 1_000_000}
+	plans["lost users"] = planned{sql: sql(countLostUsersSQL), args: scope.args(), reads: []string{ended, "users_pkey"}, sorts: 1, most: 1_000_000}
+	plans["find refused"] = planned{sql: sql(findRefusedRequestsSQL), args: scope.args(), reads: []string{ended}, most: 1_000_000}
+	plans["find waiting"] = planned{sql: sql(findWaitingRequestsSQL), args: scope.args(), reads: []string{due, postponed}, most: 1_000_000}
+	for _, change := range []RequestChange{RetryRequests, DiscardRequests, StopRequests} {
+		plans[change.What] = planned{sql: sql(change.change), args: []any{[]string{anID.String()}}, reads: []string{byID}, pages: 10}
+	}
 	p.check(t, "analyzed empty", plans)
 
 	p.analyze(t)

@@ -2575,6 +2575,13 @@ select count(*) from (select from (select * from "notifyq".notice_requests r whe
               and greatest(g.cancelled_at, g.replaced_at) > r.created_at offset 0))
  limit $10::bigint) counted;
 
+-- name: store.countLostUsersSQL
+select count(distinct (r.tenant, n.value ->> 'id'))
+  from (
+select * from "notifyq".notice_requests r
+ where r.ended_at < coalesce($4::timestamptz, 'infinity') and r.outcome = 'refused' and $1::text in (chr(10), r.tenant) and $2::text in ('', r.group_name) and $3::text in ('', r.category) order by r.ended_at offset 0) r, jsonb_array_elements(r.new_users) n
+ where not exists (select from "notifyq".users u where u.tenant = r.tenant and u.id = n.value ->> 'id' order by u.tenant, u.id offset 0);
+
 -- name: store.countReportsSQL
 insert into "notifyq".report_counts as c (hour, shard, channel, expected, delivered, bounced, complained, soft_bounced, account_delivered, account_bounced, account_complained) select (extract(epoch from statement_timestamp())::bigint / 3600)::integer, $1::smallint, unnest($2::text[]) as channel, unnest($3::boolean[]) as expected, unnest($4::integer[]) as delivered, unnest($5::integer[]) as bounced, unnest($6::integer[]) as complained, unnest($7::integer[]) as soft_bounced, unnest($8::integer[]) as account_delivered, unnest($9::integer[]) as account_bounced, unnest($10::integer[]) as account_complained
 on conflict (channel, hour, shard) do update
@@ -3123,6 +3130,12 @@ with shared_clock as materialized (select statement_timestamp() as now), target 
     )
 select (select count(*) from "notifyq".outbox_events where id = $1) > 0, (select count(*) from target where in_flight) > 0,
        (select count(*) from changed) > 0;
+
+-- name: store.discardRequestsSQL
+with locked as materialized (
+    select r.id from "notifyq".notice_requests r where r.id = any($1::uuid[]) and r.outcome = 'refused' order by r.id for update
+)
+delete from "notifyq".notice_requests r where r.id = any(array(select id from locked));
 
 -- name: store.discardTopicSQL
 with eligible as materialized (
@@ -4745,6 +4758,11 @@ select w.id, p.id, '', w.tenant, w.channel, '', false
  cross join lateral (select w.id, w.tenant, w.channel from "notifyq".job_owners w
                       where w.provider_id_hash = sha256(convert_to(p.id, 'UTF8')) offset 0) w;
 
+-- name: store.findRefusedRequestsSQL
+select r.id from (
+select * from "notifyq".notice_requests r
+ where r.ended_at < coalesce($4::timestamptz, 'infinity') and r.outcome = 'refused' and $1::text in (chr(10), r.tenant) and $2::text in ('', r.group_name) and $3::text in ('', r.category) order by r.ended_at offset 0) r;
+
 -- name: store.findRequestsOfAll
 select r.id from "notifyq".notice_requests r
  where $1::text is null and coalesce(r.created_at < $2::timestamptz, true)
@@ -4853,6 +4871,13 @@ with recursive found (tenant) as (
       from found f where f.tenant is not null and $2::text is null
 )
 select f.tenant, $1::text from found f where f.tenant = coalesce($2::text, f.tenant) limit $3;
+
+-- name: store.findWaitingRequestsSQL
+select r.id
+  from ((select * from "notifyq".notice_requests r where r.ended_at is null and not r.postponed order by r.priority, r.tenant, r.next_attempt_at offset 0)
+        union all
+        (select * from "notifyq".notice_requests r where r.ended_at is null and r.postponed order by r.next_attempt_at offset 0)) r
+ where r.created_at < $4::timestamptz and r.outcome is null and (r.user_ids <> '{}' or r.replaces) and $1::text in (chr(10), r.tenant) and $2::text in ('', r.group_name) and $3::text in ('', r.category);
 
 -- name: store.findWithdrawableSQL
 -- builder: the scan depends on how the person is named, and may end at a time
@@ -6626,6 +6651,14 @@ select k.name, k.tenant, k.scopes, k.created_at, k.expires_at, k.replaced_at, k.
 select p.override, p.tenant, p.category, p.rules::text, p.updated_at, coalesce(p.expire_after_seconds, 0) from "notifyq".category_policies p
  where (p.override, p.tenant, p.category) > ($1::boolean, $2::text, $3::text) and ($4::text is null or not p.override or p.tenant = $4)
  order by p.override, p.tenant, p.category limit $5;
+
+-- name: store.listRefusedRequestsSQL
+select r.id, r.tenant, r.category, coalesce(r.group_name, ''), r.user_ids[:10], coalesce(r.last_error, ''), r.created_at, r.ended_at
+  from (
+select * from "notifyq".notice_requests r
+ where r.ended_at < coalesce($4::timestamptz, 'infinity') and r.outcome = 'refused' and $1::text in (chr(10), r.tenant) and $2::text in ('', r.group_name) and $3::text in ('', r.category) and r.ended_at >= $5::timestamptz and (r.ended_at > $5 or r.id > $6::uuid)
+         order by r.ended_at fetch first ($7::bigint) rows with ties) r
+ order by r.ended_at, r.id limit $7;
 
 -- name: store.listSQL
 -- builder: each combination of filters has its own conditions
@@ -10362,6 +10395,12 @@ select e.id
            when 4 then 'notification.dead_lettered' else e.topic end) collate "C", e.id limit $2) e
  order by e.id limit $2;
 
+-- name: store.retryRequestsSQL
+with locked as materialized (
+    select r.id from "notifyq".notice_requests r where r.id = any($1::uuid[]) and r.outcome = 'refused' order by r.id for update
+)
+update "notifyq".notice_requests r set outcome = null, ended_at = null, failures = 0, next_attempt_at = statement_timestamp() where r.id = any(array(select id from locked));
+
 -- name: store.retrySQL
 with back as (
     update "notifyq".notification_queue q
@@ -11318,6 +11357,12 @@ delete from "notifyq".worker_options w where w.name = 'record_events';
 -- name: store.stopRequestEventsSQL
 delete from "notifyq".worker_options o
  where starts_with(o.name, 'request_events') and (select count(*) from "notifyq".worker_options w where starts_with(w.name, 'request_events overdue ')) > $1::bigint;
+
+-- name: store.stopRequestsSQL
+with locked as materialized (
+    select r.id from "notifyq".notice_requests r where r.id = any($1::uuid[]) and r.outcome is null and (r.user_ids <> '{}' or r.replaces) order by r.id for update
+)
+update "notifyq".notice_requests r set user_ids = '{}', options = '{}', replaces = false where r.id = any(array(select id from locked));
 
 -- name: store.storeChoicesSQL
 with chosen as materialized (

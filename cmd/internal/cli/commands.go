@@ -59,6 +59,7 @@ func commandGroups() []commandGroup {
 			redriveCommand(),
 			redrivesCommand(),
 			groupCommand(),
+			requestsCommand(),
 			pauseCommand(),
 			resumeCommand(),
 		}},

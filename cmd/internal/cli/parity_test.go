@@ -149,6 +149,10 @@ var exceptions = [][4]string{
 	{"CancelTx, CancelSQLTx, CancelByKeyTx, CancelByKeySQLTx, PublishTx", "", "", ""},
 	{"CancelByKey", "POST /notifications/cancel-by-key", "cancel -key", ""},
 	{"users.Client.RetractForUser", "POST /users/{user}/retract", "users retract", ""},
+	{"ListRefusedRequests", "GET /notice-requests/refused", "requests", ""},
+	{"RetryRequests", "POST /notice-requests/retry", "requests retry", ""},
+	{"DiscardRequests", "POST /notice-requests/discard", "requests discard", ""},
+	{"StopRequests", "POST /notice-requests/stop", "requests stop", ""},
 	{"Policies.Update", "PATCH /policies/{category}", "policies update", ""},
 	{"Deliverability", "GET /deliverability", "deliverability", ""}, // the console has the counts on other pages
 	{"Usage", "GET /usage", "usage", ""},

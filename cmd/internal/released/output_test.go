@@ -97,6 +97,7 @@ group show | news
 group list | news
 group resume | news -reason r
 cancel -key | fourth -reason r
+requests stop | -category offers -dry-run
 group cancel | news -yes -reason r
 cancel -dry-run | -channel EMAIL
 erase | bob@example.com -yes -reason r

@@ -87,7 +87,8 @@ func CancelMany(ctx context.Context, c *action.Client, p notifyqtype.CancelParam
 	// A whole group's cancellation covers its requests, but none follows a dry run that has counted nothing.
 	if !isWholeGroup(&p.Filter) || done.Count+done.InboxItems == 0 {
 		done.WaitingRequests = requests.Count
-		warn.Report(ctx, c.Log, "cancel", requests.Warning(diagnose.HowToStopRequests(ctx)))
+		advice := c.DiagnosticReader().HowToStopRequests(ctx, filter.Tenant, p.Filter.Category, p.Filter.Group)
+		warn.Report(ctx, c.Log, "cancel", requests.Warning(advice))
 	}
 
 	return done, nil
@@ -98,7 +99,7 @@ func CancelMany(ctx context.Context, c *action.Client, p notifyqtype.CancelParam
 func uncancelledRequests(ctx context.Context, c *action.Client, p *notifyqtype.CancelParams, filter store.Filter) diagnose.WaitingRequests {
 	f := &p.Filter
 	byResult := cmp.Or(f.Error, f.ErrorContains, f.ProviderID, string(f.DeliveryState)) != ""
-	if byResult || f.NoCategory || (isWholeGroup(f) && !p.DryRun) {
+	if byResult || f.NoCategory || (isWholeGroup(f) && !p.DryRun) || c.Options.WithoutRequestCount {
 		return diagnose.WaitingRequests{}
 	}
 

@@ -182,6 +182,14 @@ func TestGuidesLeadWithAnExample(t *testing.T) {
 	}
 }
 
+func TestNoGuideEditsOurTables(t *testing.T) {
+	t.Parallel()
+	edit := regexp.MustCompile(`(?i)\b(update|delete\s+from)\s+notifyq\.\w+`)
+	for _, page := range paths(t, guides) {
+		assert.Empty(t, edit.FindString(read(t, page)), "%s needs a command instead", page)
+	}
+}
+
 func TestOnlyTheUpgradeGuideMapsReleasesToCommits(t *testing.T) {
 	t.Parallel()
 	for _, release := range releases(t) {

@@ -99,7 +99,7 @@ func deployForSignUps(t *testing.T, databaseURL, smtpURL string) {
 func TestSystemSignUpGuideChecksTheRequestsData(t *testing.T) {
 	begin(t)
 	blocks := signUpBlocks(t, "sh")
-	require.Len(t, blocks, 2)
+	require.Len(t, blocks, 5)
 	install, _, _ := strings.Cut(blocks[0], "\n\n")
 
 	check := func(commands string) (string, error) {
@@ -158,12 +158,9 @@ func TestSystemSignUpGuideWorksAsWritten(t *testing.T) {
 	}
 
 	blocks := signUpBlocks(t, "sql")
-	require.Len(t, blocks, 5)
+	require.Len(t, blocks, 2)
 	grants := blocks[0]
 	trigger := blocks[1]
-	list := blocks[2]
-	retry := blocks[3]
-	discard := blocks[4]
 
 	run(`create role ` + role + ` login password 'secret';
 		create table public.accounts (id int generated always as identity, name text, email text);
@@ -192,15 +189,9 @@ func TestSystemSignUpGuideWorksAsWritten(t *testing.T) {
 
 	run(insert + "('Bob', 'bob@example.com'), ('Max', 'max.example.com')")
 	awaitWelcome("Bob")
-	until(t, "the invalid address is refused", func() bool { return count(list) == 1 })
-
-	run("begin; " + retry)
-	require.Zero(t, count(list))
-	run("commit")
-	until(t, "it is refused again", func() bool { return count(list) == 1 })
-
-	run(discard)
-	require.Zero(t, count("select from notifyq.notice_requests"))
+	until(t, "the invalid address is refused", func() bool {
+		return count("select from notifyq.notice_requests where outcome = 'refused'") == 1
+	})
 }
 
 // revocations returns a statement for each privilege and column in grants.

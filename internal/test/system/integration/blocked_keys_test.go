@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"regexp"
-	"strings"
 	"testing"
 	"time"
 
@@ -200,15 +197,14 @@ func TestParkedHeadIsKeptAndItsKeyDoesNotLag(t *testing.T) {
 	b.health(b.client, "warning keys_blocked", "warning events_parked")
 }
 
-func TestGuidesRetryReleasesNoWaitingEvent(t *testing.T) {
+func TestRedriveOfATopicReleasesNoWaitingEvent(t *testing.T) {
 	t.Parallel()
-	guide, err := os.ReadFile("../../../../docs/guides/events.md")
-	require.NoError(t, err)
-	retry := regexp.MustCompile(`update notifyq\.outbox_events [^;]*`).FindString(string(guide))
-
 	b := newBundle(t)
 	b.blockKey(b.publish(3, orderedBy("a"))[0])
-	require.EqualValues(t, 1, b.exec(strings.ReplaceAll(retry, "notifyq.", "@")))
+
+	done, err := b.client.RedriveEvents(t.Context(), notifyq.RedriveEventsParams{Topic: b.blocked()[0].Topic, Operation: operator})
+	require.NoError(t, err)
+	require.Equal(t, 1, done.Retried)
 	require.Equal(t, 2, b.count("@outbox_events where next_attempt_at = 'infinity'"))
 }
 
