@@ -171,7 +171,7 @@ func TestRetryAfterOfA503HoldsOnlyItsEvents(t *testing.T) {
 
 func TestOne502KeepsARateThat429sHaveSet(t *testing.T) {
 	t.Parallel()
-	f := newFleet(byLane, 1, tokenBucket(0.2, 1), 0)
+	f := newFleet(byLane, 1, func(time.Time) bool { return false }, 0)
 	f.add(100)
 	f.runFor(2 * time.Minute)
 
