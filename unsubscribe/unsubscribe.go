@@ -20,7 +20,6 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
-	"path"
 	"strings"
 	"time"
 
@@ -147,7 +146,7 @@ func (h *handler) respond(r *http.Request, submitted linkpage.Form, undone bool)
 	}
 	defer h.connections.Release(1)
 
-	token := linkpage.Token(path.Base(r.URL.Path))
+	token := linkpage.Token(r.URL.Path)
 	switch {
 	case r.Method != http.MethodPost:
 		return h.show(ctx, token, undone)

@@ -139,6 +139,10 @@ func (c *Client) routes() map[string]http.HandlerFunc {
 		},
 	}
 
+	// A link that was cut off or has gained a slash gets a page too.
+	routes["GET /me/page/{link...}"] = h.page
+	routes["POST /me/page/{link...}"] = h.page
+
 	for _, path := range []string{"/me/inbox", "/me/inbox/mark", "/me/inbox/view", "/me/stream", "/me/preferences", "/me/timing"} {
 		routes["OPTIONS "+path] = h.preflight
 	}

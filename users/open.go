@@ -322,7 +322,12 @@ func (a *App) Mount(mux *http.ServeMux) {
 		Templates:  a.Users.cfg.Templates,
 		SenderName: a.Users.cfg.SenderName,
 	})
-	mount(mux, "/unsubscribe/", links, []string{"GET /unsubscribe/{token}", "POST /unsubscribe/{token}"})
+	mount(mux, "/unsubscribe/", links, []string{
+		"GET /unsubscribe/{token}",
+		"POST /unsubscribe/{token}",
+		"GET /unsubscribe/{token...}",
+		"POST /unsubscribe/{token...}",
+	})
 }
 
 // mount uses the widest patterns that mux accepts, because no choice suits every mux. "/me/" conflicts with "GET /", but "GET /me/"
@@ -349,9 +354,19 @@ func mount(mux *http.ServeMux, prefix string, h http.Handler, routes []string) {
 		}
 
 		for _, route := range exact {
-			mux.Handle(route, h)
+			handleExact(mux, route, h)
 		}
 	}
+}
+
+// handleExact narrows a route such as "GET /me/page/{link...}" to a link with a trailing slash, because a subtree does not fit.
+// Links work without that route, so a conflict is no reason to panic.
+func handleExact(mux *http.ServeMux, route string, h http.Handler) {
+	if start, isSubtree := strings.CutSuffix(route, "...}"); isSubtree {
+		tryHandle(mux, start+"}/{$}", h)
+		return
+	}
+	mux.Handle(route, h)
 }
 
 // tryHandle reports whether mux accepted the pattern. A ServeMux reveals a conflict only by a panic, which leaves it unchanged.

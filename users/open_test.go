@@ -542,12 +542,18 @@ func TestMountWorksBesideTheApplicationsRoutes(t *testing.T) {
 
 	alone := muxWith()
 	for _, patterns := range [][]string{
-		{"/"}, {"/me/profile"}, {"GET /"}, {"GET /", "GET /me/profile"}, {"GET /{path...}", "POST /", "OPTIONS /"}, {"/{owner}/{project}"},
+		{"/"},
+		{"/me/profile"},
+		{"GET /"},
+		{"GET /", "GET /me/profile"},
+		{"GET /{path...}", "POST /", "OPTIONS /"},
+		{"/{owner}/{project}"},
+		{"/{owner}/{project}", "/{owner}/{project}/{tab}"},
 	} {
 		mux := muxWith(patterns...)
 		for _, request := range []string{
 			"GET /me/inbox.js", "HEAD /me/inbox.js", "GET /me/stream", "PATCH /me/timing", "OPTIONS /me/inbox", "POST /me/page/link",
-			"GET /unsubscribe/token", "POST /unsubscribe/token",
+			"GET /unsubscribe/token", "POST /unsubscribe/token", "GET /unsubscribe/token/", "POST /me/page/link/",
 		} {
 			require.Equal(t, respond(alone, request), respond(mux, request), "%s beside %s", request, patterns)
 		}

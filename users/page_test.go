@@ -447,3 +447,10 @@ func TestAnAddressLinkShowsTheCategorysTitle(t *testing.T) {
 	page := formtest.Open(t, unsubscribe.Handler(s.root, unsubscribe.Options{}), s.work(0)[0].UnsubscribeURL)
 	require.Contains(t, page.Body, "Unsubscribe from Product update emails?")
 }
+
+func TestThePageWorksWithATrailingSlash(t *testing.T) {
+	s := newPageSite(t)
+	page := formtest.Open(t, s.handler, s.link()+"/?utm=1").Press("Unsubscribe")
+	require.Contains(t, page.Body, "You are unsubscribed")
+	require.Equal(t, "news EMAIL", s.turnedOff())
+}

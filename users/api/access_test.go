@@ -63,6 +63,7 @@ func TestEveryRouteRequiresItsScope(t *testing.T) {
 	require.NoError(t, err)
 	type lister interface{ Patterns() []string }
 	known := slices.Concat(plain.(lister).Patterns(), ownRoutes, []string{"GET /me/stream", "GET /me/inbox.js", "GET /me/inbox/view", "GET /me/page/{link}", "POST /me/page/{link}"})
+	known = append(known, "GET /me/page/{link...}", "POST /me/page/{link...}")
 	for pattern := range profileRoutes {
 		known = append(known, pattern)
 	}

@@ -118,6 +118,8 @@ func endUserRoutes() []route.Route {
 		route.Hidden(http.MethodOptions, "/me/inbox/view", nil),
 		route.Hidden(http.MethodGet, "/me/page/{link}", nil),
 		route.Hidden(http.MethodPost, "/me/page/{link}", nil),
+		route.Hidden(http.MethodGet, "/me/page/{link...}", nil),
+		route.Hidden(http.MethodPost, "/me/page/{link...}", nil),
 	)
 }
 

@@ -44,7 +44,7 @@ func TestBouncesAndOptOutsStopLaterMail(t *testing.T) {
 	_, page = r.inbox(t, func(req *http.Request) { req.URL, _ = url.Parse(link) })
 	require.Contains(t, page, "<bdi>Tracker</bdi>")
 	mailClient := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	response, err := mailClient.PostForm(link, url.Values{"List-Unsubscribe": {"One-Click"}})
+	response, err := mailClient.PostForm(link+"/?utm=1", url.Values{"List-Unsubscribe": {"One-Click"}})
 	require.NoError(t, err)
 	require.NoError(t, response.Body.Close())
 	require.Equal(t, notifyq.StatusCancelled, send("ann@example.com").Status)

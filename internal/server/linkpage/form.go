@@ -3,6 +3,7 @@ package linkpage
 import (
 	"net/http"
 	"net/url"
+	"path"
 	"strconv"
 	"strings"
 	"time"
@@ -66,5 +67,5 @@ func (f Form) OptOuts() map[string]time.Time {
 	return shown
 }
 
-// Token returns the last segment of a link without the punctuation that links in plain text pick up.
-func Token(segment string) string { return strings.TrimRight(segment, ".,;:!)]> ") }
+// Token returns the last segment of a link's path. It ignores a trailing slash, and the punctuation that links in plain text pick up.
+func Token(link string) string { return path.Base(strings.TrimRight(link, "/.,;:!)]> ")) }

@@ -84,6 +84,7 @@ func New(cfg Config) (*Handler, error) {
 	mux := http.NewServeMux()
 	mux.Handle("GET /assets/{file}", portal)
 	mux.HandleFunc("GET /open", h.portal.ServeLinkForm)
+	mux.HandleFunc("GET /open/{$}", func(w http.ResponseWriter, _ *http.Request) { redirect(w, "../open") }) // browsers keep the fragment
 	mux.HandleFunc("POST /session", h.startSession)
 	mux.HandleFunc("GET /session", h.confirmSession)
 	mux.HandleFunc("/", h.servePortal)

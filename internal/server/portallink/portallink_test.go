@@ -351,3 +351,9 @@ func TestCrawlReachesOnlyHerOwnWebhooks(t *testing.T) {
 	require.Len(t, entries, 1)
 	require.Equal(t, "acme", entries[0].Tenant)
 }
+
+func TestALinkWithATrailingSlashOpens(t *testing.T) {
+	t.Parallel()
+	s := serve(t, dbtest.New(t), publicURL)
+	require.Equal(t, "../open", s.send("/open/", "", nil).Header().Get("Location"))
+}

@@ -19,6 +19,9 @@ func (h *Handler) addUnsubscribe() {
 		SenderName: h.cfg.SenderName,
 	})
 
-	h.Add(route.Hidden(http.MethodGet, UnsubscribePath+"/{token}", page.ServeHTTP))
-	h.Add(route.Hidden(http.MethodPost, UnsubscribePath+"/{token}", page.ServeHTTP))
+	// The second path gives a page for a link that was cut off or has gained a slash.
+	for _, path := range []string{UnsubscribePath + "/{token}", UnsubscribePath + "/{token...}"} {
+		h.Add(route.Hidden(http.MethodGet, path, page.ServeHTTP))
+		h.Add(route.Hidden(http.MethodPost, path, page.ServeHTTP))
+	}
 }
