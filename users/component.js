@@ -168,13 +168,16 @@ class Inbox extends HTMLElement {
 	}
 
 	// Concurrent callers share one renewal. If another replaces it, its result is ignored.
-	// A failure ends the session, because it may mean that the user has signed out or was erased.
+	// A failure ends the session, because it may mean that the user has signed out or was erased. Offline, the event "online" asks again.
 	#renew() {
 		const current = () => this.#renewal === renewal;
 		const renewal = this.#renewal ??= Promise.resolve()
 			.then(() => current() && this.#token())
 			.then(token => current() ? this.#use(token) : this.#renewal)
-			.catch(error => current() ? this.#restart(error) : this.#renewal)
+			.catch(error => {
+				if (!current()) return this.#renewal;
+				if (navigator.onLine || !this.#session) this.#restart(error);
+			})
 			.finally(() => current() && (this.#renewal = null));
 		return renewal;
 	}
