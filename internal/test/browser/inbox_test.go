@@ -322,6 +322,7 @@ func TestInboxIsAccessibleInEveryLook(t *testing.T) {
 		p.takePictures(name)
 		do(t, tab, chromedp.EmulateViewport(320, 480))
 		p.await(inside, true)
+		p.await(smallTargets(`$$('a, button, label, select')`), "")
 		t.Run(name, func(t *testing.T) { checkAccessible(t, tab) })
 	}
 	p.click(bell)
@@ -337,6 +338,14 @@ func TestInboxIsAccessibleInEveryLook(t *testing.T) {
 	p.await(`$('h3').textContent`, "<b>النشاط</b>")
 	p.run(`inbox.className = 'themed'`)
 	p.await(`[$('[part=panel]').offsetWidth, getComputedStyle($('[part=badge]')).color]`, "300,rgb(1, 2, 3)")
+
+	p.click(`[name=back]`)
+	p.await(`$('[part=title]').offsetHeight > 0`, true)
+	p.run(`document.dir = 'ltr';
+		$('[part=title]').textContent = 'A long title. '.repeat(50);
+		$('[part=badge]').textContent = '99+';
+		window.fits = [$('[part=title]').offsetHeight < 70, $('[part=badge]').offsetLeft > $('[part=bell]').offsetWidth / 2]`)
+	p.await(`fits`, "true,true")
 }
 
 var inboxPictures = flag.String("inbox.pictures", "", "directory for screenshots of the inbox")

@@ -36,6 +36,12 @@ func checkAccessible(t *testing.T, tab context.Context) { //nolint:revive // t c
 	}
 }
 
+// smallTargets returns an expression for the start of each visible element that is too small for a finger.
+func smallTargets(elements string) string {
+	return `[...` + elements + `].filter(e => e.checkVisibility() && Math.min(e.offsetWidth, e.offsetHeight) < 44)
+		.map(e => e.outerHTML.slice(0, 80)).join()`
+}
+
 func TestEveryPageIsAccessible(t *testing.T) {
 	tab := openTab(t, "status of 400", "status of 404")
 	m, base := serveOrders(t, allOrders)

@@ -152,6 +152,9 @@ func (c customer) inspect(name string) {
 		}
 	}
 	c.do(chromedp.EmulateViewport(360, 800))
+
+	targets := `document.querySelectorAll('a:not(.skip), button, summary, label, input:not([type=checkbox])')`
+	require.Empty(c.t, got(c.t, c.tab, chromedp.Evaluate[string](smallTargets(targets))), name)
 }
 
 func TestCustomerServesHerselfInThePortal(t *testing.T) {
