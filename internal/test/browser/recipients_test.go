@@ -166,6 +166,9 @@ func TestEnterSavesAndAnIncompleteTimeHoldsNothingBack(t *testing.T) {
 	require.True(t, p.preferences()[0].Enabled)
 	require.False(t, p.preferences()[1].Enabled)
 
+	showsTimes := chromedp.Evaluate[bool](`document.querySelector('[name=from]').checkVisibility()`)
+	require.False(t, got(t, tab, showsTimes), "times would not be saved without their box")
+
 	do(t, tab, chromedp.Navigate(p.userLink), chromedp.Click("[name=quiet]"), chromedp.Focus("[name=from]"), chromedp.KeyEvent("\b"))
 	do(t, tab, loads(chromedp.Click(unsubscribeButton)))
 	require.False(t, p.isSubscribed(p.userLink))
