@@ -205,7 +205,7 @@ func (u unreadableBrand) Open(name string) (fs.File, error) {
 	return u.FS.Open(name)
 }
 
-func TestABrokenBrandFileOnlyWarns(t *testing.T) {
+func TestABrokenBrandFileStopsNoMessage(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		fsys := files(brand.FileName, brandFile, "t/sms.tmpl", `Code {{.Brand.Name}}`)
@@ -223,10 +223,17 @@ func TestABrokenBrandFileOnlyWarns(t *testing.T) {
 		cfg.FS = unreadableBrand{fsys}
 		set, err = templates.New(cfg)
 		require.NoError(t, err)
-		require.Equal(t, "WARN notifyq-brand.json: is empty or cannot be read", findingsOf(set))
+		require.Equal(t, "ERROR notifyq-brand.json: is empty or cannot be read", findingsOf(set))
 	})
 
 	require.Equal(t, "App", brand.Of(t.Context(), load(t, brand.FileName, brandFile), "").Name, "pages need no template")
+}
+
+func TestCheckRefusesABrandFileOfWhichNothingApplies(t *testing.T) {
+	t.Parallel()
+	for _, source := range []string{`{"name":"App" "color":"#ffee00"}`, `{"name":"App","tenants":1}`} {
+		require.Regexp(t, `^ERROR notifyq-brand.json:1`, findingsOf(load(t, brand.FileName, source)))
+	}
 }
 
 func TestCheckCoversBrands(t *testing.T) {

@@ -56,6 +56,8 @@ var (
 // unsubscribe link, as a digest, and with the application's brand and an empty one. It also finds wrong calls and date layouts in
 // the branches that the sample does not reach. It returns its findings in the order of their files. It needs no database, and
 // never calls Config.Brand.
+//
+// A brand file or a messages.LOCALE.json that cannot be parsed is an error, although [New] only warns of it.
 func (s *Set) Check() []Finding {
 	supplied := map[string]bool{}
 	l, err := s.loadForCheck(supplied)
@@ -186,8 +188,27 @@ func (c *checker) addWarnings(supplied map[string]bool) {
 
 	for _, warning := range warnings {
 		name, _, _ := strings.Cut(warning, ":")
-		c.addFinding(slog.LevelWarn, name, warning)
+		severity := slog.LevelWarn
+		if c.isSkipped(name) {
+			severity = slog.LevelError
+		}
+		c.addFinding(severity, name, warning)
 	}
+}
+
+// isSkipped reports whether name is a brand file or a catalogue of which nothing applies. Loading only warns, so that mail is still sent.
+func (c *checker) isSkipped(name string) bool {
+	if name == brand.FileName {
+		return c.brandFile.IsSkipped()
+	}
+
+	source, exists := c.sources[name]
+	if !exists || !locale.IsCatalogue(name) {
+		return false
+	}
+
+	_, err := textfile.Object(name, []byte(source))
+	return err != nil
 }
 
 // checkSampleOf reports the sample of a file that cannot be rendered.

@@ -25,7 +25,11 @@ type File struct {
 	own       Brand
 	tenants   map[string]Brand
 	logoNotes []string
+	skipped   bool
 }
+
+// IsSkipped reports whether the file is so broken that none of it applies.
+func (f File) IsSkipped() bool { return f.skipped }
 
 // For returns the tenant's entry, or else the application's brand. It never merges them, because a customer's mail would then show
 // the application's logo.
@@ -59,21 +63,21 @@ func logoNote(link string) string {
 // Parse reads a brand file, and skips what is invalid. Each problem starts with the file's name and a colon.
 func Parse(source []byte) (f File, problems []string) {
 	if len(source) == 0 {
-		return File{}, []string{FileName + ": is empty or cannot be read"}
+		return File{skipped: true}, []string{FileName + ": is empty or cannot be read"}
 	}
 	if len(source) > maxFileBytes {
-		return File{}, []string{FileName + ": must be at most 10 MiB"}
+		return File{skipped: true}, []string{FileName + ": must be at most 10 MiB"}
 	}
 
 	object, err := textfile.Object(FileName, source)
 	if err != nil {
-		return File{}, []string{err.Error()}
+		return File{skipped: true}, []string{err.Error()}
 	}
 
 	p := &parser{text: object, tenants: map[string]Brand{}}
 	own := p.readBrand("", object)
 	if p.lostTenants { // they would get the application's brand
-		return File{}, p.problems
+		return File{skipped: true}, p.problems
 	}
 	return File{own: withoutPlaceholders(own), tenants: p.tenants, logoNotes: p.logoNotes}, p.problems
 }
