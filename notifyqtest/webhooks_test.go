@@ -178,7 +178,8 @@ func TestFailureKeepsTheReceiversWordsOutOfLastError(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, delivery.Attempts, 1)
 		require.Equal(t, status, delivery.Attempts[0].Status)
-		require.Equal(t, (want + " '[…]' " + strings.Repeat("x", 1024))[:1024], delivery.Attempts[0].Response)
+		const mark = "… [truncated]"
+		require.Equal(t, (want + " '[…]' " + strings.Repeat("x", 1024))[:1024-len(mark)]+mark, delivery.Attempts[0].Response)
 	}
 
 	const data = `{"document":"doc-4711","required":true}`
@@ -235,4 +236,20 @@ func (w *webhookWorld) subscribers() (all []string) {
 	sql = strings.ReplaceAll(sql, "@", w.Schema+".")
 	require.NoError(w.t, w.Pool.QueryRow(w.t.Context(), sql).Scan(&all))
 	return all
+}
+
+func TestWebhookLogDescribesATimeout(t *testing.T) {
+	t.Parallel()
+	w := newWebhookWorld(t, notifyq.WebhookSettings{})
+	w.cfg.TenantWebhooks.Relay.MaxAttempts = 1
+
+	for missing, err := range map[string]error{
+		"response":   fmt.Errorf("read: %w", context.DeadlineExceeded),
+		"connection": notifyq.NotSent(context.DeadlineExceeded),
+	} {
+		w.sender.Answer = func(notifyq.WebhookRequest) (notifyq.WebhookResponse, error) { return notifyq.WebhookResponse{}, err }
+		w.queue(`{}`)
+		w.run()
+		require.Regexp(t, `^\w+: webhook: no `+missing+` within \d+ (ms|seconds)$`, w.log()[0].LastError)
+	}
 }

@@ -120,17 +120,21 @@ func (d WebhookDelivery) WithoutBodies() WebhookDelivery {
 	return d
 }
 
-// WebhookAttempt is one attempt to send a [WebhookDelivery]. If a worker crashes before it records the result, the attempt has
-// only an Error, and At is when the worker's lease expired.
+// WebhookAttempt is one attempt to send a [WebhookDelivery].
 type WebhookAttempt struct {
 	At       time.Time     // when it began
 	Status   int           // the HTTP status, or 0 if there was no response
 	Duration time.Duration // in whole milliseconds
 	Error    string        // empty if it succeeded
 
-	// Response is the first 1 KB of a failed attempt's response body, without the endpoint's secrets. It can quote the
-	// request. For one of notifyq's own events, an erasure clears it and replaces the Error with "erased".
+	// Response is the first 1 KB of a failed attempt's response body, without the endpoint's secrets. It ends in "… [truncated]" if
+	// the body was longer. It can quote the request. For one of notifyq's own events, an erasure clears it and Interrupted, and
+	// replaces the Error with "erased".
 	Response string
+
+	// Interrupted means that the worker recorded no result, for example because it crashed. The attempt then has an Error, but no
+	// Status or Duration. At is when the worker's lease expired.
+	Interrupted bool
 }
 
 // WebhookDeliveryFilter selects one page of an endpoint's deliveries. All fields are optional.

@@ -17,7 +17,8 @@ import (
 //	"422 1767323045678 35\nrejected: webhook: 422 Unprocessable Entity\ntitle is required"
 //
 // The first line has the status, the Unix time and the duration, both in milliseconds. A failure adds its error and the response.
-// A success thus takes 45 bytes, which is about what its row frees by clearing the claim.
+// A success thus takes 45 bytes, which is about what its row frees by clearing the claim. Only an expired lease and an erasure leave
+// an error without a line for the response.
 //
 // The statement that ends a claim appends the attempt, so the log needs no write of its own.
 
@@ -56,7 +57,10 @@ func decodeAttempt(stored string) (notifyqtype.WebhookAttempt, error) {
 
 	a.At = time.UnixMilli(at).UTC()
 	a.Duration = time.Duration(took) * time.Millisecond
-	a.Error, a.Response, _ = strings.Cut(failure, "\n")
+
+	var hasResponseLine bool
+	a.Error, a.Response, hasResponseLine = strings.Cut(failure, "\n")
+	a.Interrupted = a.Status == 0 && a.Error != "" && a.Error != erasedAttemptError && !hasResponseLine
 	return a, nil
 }
 
@@ -77,9 +81,11 @@ var logExpiredLeaseSQL = `last_error = case when e.claim_token is null then e.la
            '0 ' || (date_part('epoch', greatest(e.next_attempt_at, 'epoch') - 'epoch'::timestamptz) * 1000)::bigint::text
                 || ' 0' || chr(10) || '`+expiredLeaseError+`'`) + ` end`
 
+const erasedAttemptError = "erased"
+
 // erasedAttemptsSQL is the attempts of the delivery e without their texts. A failure must still differ from a success.
 const erasedAttemptsSQL = `array(
-           select regexp_replace(u.a, chr(10) || '.*', chr(10) || 'erased') from unnest(e.attempts) with ordinality u (a, n) order by u.n)`
+           select regexp_replace(u.a, chr(10) || '.*', chr(10) || '` + erasedAttemptError + `') from unnest(e.attempts) with ordinality u (a, n) order by u.n)`
 
 // lastAttemptSQL is enough of the last attempt of the delivery e to decode its status, and whether it failed.
 const lastAttemptSQL = `coalesce(left(e.attempts[cardinality(e.attempts)], 64), '')`

@@ -3,8 +3,10 @@ package tenants
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq/internal/maintenance/endpointsecret"
@@ -18,6 +20,9 @@ import (
 
 // maxResponseBytes is how much of a failure's body the log keeps.
 const maxResponseBytes = 1 << 10
+
+// truncationMark ends a response of which the log has only the start.
+const truncationMark = "… [truncated]"
 
 // request is one attempt for a delivery.
 type request struct {
@@ -52,6 +57,7 @@ func (d *Deliveries) publish(ctx context.Context, e *relay.Event) relay.Result {
 		return skipped(e, store.HeadersFailed)
 	}
 
+	started := time.Now()
 	response, err := d.cfg.Sender.Send(ctx, notifyqtype.WebhookRequest{
 		Endpoint: to.WebhookEndpoint,
 		EventID:  e.Delivery.EventID,
@@ -60,9 +66,30 @@ func (d *Deliveries) publish(ctx context.Context, e *relay.Event) relay.Result {
 		Body:     req.Body,
 	})
 	if err != nil {
-		return d.cfg.Classify(err)
+		return d.resultOfError(err, time.Since(started))
 	}
 	return req.resultOf(response)
+}
+
+// resultOfError describes a timeout in plain words, because customers read the log.
+func (d *Deliveries) resultOfError(err error, took time.Duration) relay.Result {
+	result := d.cfg.Classify(err)
+	if !errors.Is(err, context.DeadlineExceeded) {
+		return result
+	}
+
+	missing := "response"
+	if result.Class == relay.NotSent {
+		missing = "connection"
+	}
+
+	limit := fmt.Sprintf("%.0f seconds", took.Seconds())
+	if took < 1500*time.Millisecond {
+		limit = fmt.Sprintf("%d ms", took.Milliseconds())
+	}
+
+	result.Error = fmt.Sprintf("%s: webhook: no %s within %s", result.Class, missing, limit)
+	return result
 }
 
 func newRequest(e *relay.Event, credentials endpointsecret.Credentials) (*request, error) {
@@ -96,9 +123,20 @@ func (r *request) resultOf(response notifyqtype.WebhookResponse) relay.Result {
 	result.Overloaded = status.IsOverloaded()
 	result.RetryAfter = retryafter.Of(response.Header, time.Now())
 
-	// A response can arrive after an erasure, so it must not quote one of notifyq's events.
-	result.Response = r.private(!store.HasData(r.Topic)).Redact(response.Body, maxResponseBytes)
+	result.Response = r.excerpt(response.Body)
 	return result
+}
+
+// excerpt returns what the log keeps of a response's body.
+func (r *request) excerpt(body []byte) string {
+	// A response can arrive after an erasure, so it must not quote one of notifyq's events.
+	text := r.private(!store.HasData(r.Topic)).Redact(body, webhookhttp.MaxBodyBytes)
+	if len(text) <= maxResponseBytes && len(body) < webhookhttp.MaxBodyBytes {
+		return text
+	}
+
+	kept := min(len(text), maxResponseBytes-len(truncationMark))
+	return strings.ToValidUTF8(text[:kept], "") + truncationMark
 }
 
 func classOf(status webhookhttp.Status) relay.Class {
