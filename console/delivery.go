@@ -138,6 +138,20 @@ func (p deliveryPage) Sending() bool {
 	return p.Delivery.State == notifyq.WebhookPending && p.Delivery.Failures == 0
 }
 
+// WithAllFailures returns the delivery with a count that includes the attempts before a resend, because the page lists those too.
+func (p deliveryPage) WithAllFailures() notifyq.WebhookDelivery {
+	logged := 0
+	for _, attempt := range p.Attempts {
+		if attempt.Error != "" {
+			logged++
+		}
+	}
+
+	delivery := p.Delivery
+	delivery.Failures = max(delivery.Failures, logged)
+	return delivery
+}
+
 // Body returns the request body as text.
 func (p deliveryPage) Body() string { return string(p.Delivery.Body) }
 

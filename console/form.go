@@ -34,9 +34,28 @@ func newFormData(values url.Values) formData {
 
 func (f formData) text(field string) string { return strings.TrimSpace(f.Get(field)) }
 
+func (f formData) hasErrors() bool { return len(f.Errors) > 0 }
+
+// Refused reports whether a posted form has invalid fields. They can be below the screen, so the frame says so at the top.
+func (v view) Refused() bool {
+	if !v.Posted() || v.Failure != nil {
+		return false
+	}
+
+	switch v.posted.Path {
+	case "/activity", "/suppressions": // these are searches
+		return false
+	case "/tenants/limits": // its page has its own notice
+		return false
+	}
+
+	page, ok := v.Data.(interface{ hasErrors() bool })
+	return ok && page.hasErrors()
+}
+
 // status returns the response code for a page that shows the form.
 func (f formData) status() int {
-	if len(f.Errors) > 0 {
+	if f.hasErrors() {
 		return http.StatusBadRequest
 	}
 	return http.StatusOK

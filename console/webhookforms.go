@@ -15,6 +15,8 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/action"
 	"github.com/notifyq/notifyq/internal/base/audittext"
+	"github.com/notifyq/notifyq/internal/core"
+	"github.com/notifyq/notifyq/internal/operate/webhooks"
 	"github.com/notifyq/notifyq/internal/server/form"
 	"github.com/notifyq/notifyq/internal/sibling"
 	"github.com/notifyq/notifyq/internal/store"
@@ -154,9 +156,14 @@ func onWebhook(act func(*webhookRequest) error) func(*request) error {
 	}
 }
 
-// checked returns the endpoints, whose changes must pass check. It also refuses a form that showed an earlier endpoint of the
-// same name.
+// checked returns the endpoints of checkedClient.
 func (w *webhookRequest) checked(check endpointCheck) notifyq.WebhookEndpoints {
+	return w.checkedClient(check).WebhookEndpoints()
+}
+
+// checkedClient returns a client whose changes of endpoints must pass check. It also refuses a form that showed an earlier endpoint
+// of the same name.
+func (w *webhookRequest) checkedClient(check endpointCheck) *notifyq.Client {
 	prepare := func(ctx context.Context, tx store.Querier, e *store.TenantEndpoint) error {
 		if e.CreatedAt.After(w.asOf.Time) {
 			return errWebhookReplaced
@@ -164,7 +171,7 @@ func (w *webhookRequest) checked(check endpointCheck) notifyq.WebhookEndpoints {
 		return check(ctx, tx, e)
 	}
 
-	return sibling.With(w.clientOf(w.hook.Tenant), action.Options{PrepareEndpoint: prepare, AuditID: w.auditID}).WebhookEndpoints()
+	return sibling.With(w.clientOf(w.hook.Tenant), action.Options{PrepareEndpoint: prepare, AuditID: w.auditID})
 }
 
 // finish returns to the endpoint's page, which shows the message.
@@ -180,12 +187,12 @@ func updateWebhook(w *webhookRequest) error {
 		return w.showWebhook(fields)
 	}
 
-	endpoints := w.checked(func(_ context.Context, _ store.Querier, e *store.TenantEndpoint) error {
+	client := w.checkedClient(func(_ context.Context, _ store.Querier, e *store.TenantEndpoint) error {
 		return fields.checkEdit(settings, e, w.newTopicPicker(fields))
 	})
-	_, err := endpoints.Update(w.ctx(), w.hook.ID, settings, w.op)
+	updated, err := webhooks.Update(w.ctx(), core.Of(client), w.hook.ID, settings, w.op)
 	if err == nil {
-		return w.finish("Endpoint updated.")
+		return w.finishUpdate(updated)
 	}
 
 	if errors.Is(err, errWebhookEdited) {
@@ -194,6 +201,24 @@ func updateWebhook(w *webhookRequest) error {
 		return err
 	}
 	return w.showWebhook(fields)
+}
+
+// afterCorrection is the parameter of the page to which a new URL or new headers lead. That page links to the failed deliveries.
+const afterCorrection = "corrected"
+
+func (w *webhookRequest) finishUpdate(updated webhooks.Updated) error {
+	if !updated.Corrected {
+		return w.finish("Endpoint updated.")
+	}
+
+	sent := "No delivery was resent."
+	switch {
+	case !updated.Endpoint.DisabledAt.IsZero():
+		sent = "Nothing is sent until you enable it."
+	case updated.Resent > 0:
+		sent = countDeliveries(updated.Resent, "pending ") + " will be resent now."
+	}
+	return w.done(w.hook.Path("")+"&"+afterCorrection, "Endpoint updated. "+sent)
 }
 
 // checkEdit compares the changed settings with the stored ones.

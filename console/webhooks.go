@@ -221,6 +221,7 @@ type webhookPage struct {
 	Deliveries    []notifyq.WebhookDelivery
 	State         string
 	Next          string
+	LeftFailed    bool // a correction has led to the page, and has not resent the failed deliveries
 }
 
 func serveWebhook(req *request) error { return req.showWebhook(newFormData(req.entries())) }
@@ -267,6 +268,15 @@ func (req *request) showWebhook(fields formData) error {
 	}
 	if stored.PreviousUntil.After(stored.ReadAt) {
 		page.PreviousUntil = stored.PreviousUntil
+	}
+
+	if query.Has(afterCorrection) {
+		failed := notifyq.WebhookDeliveryFilter{State: notifyq.WebhookParked, Limit: 1}
+		found, _, err := req.clientOf(hook.Tenant).WebhookEndpoints().Deliveries(req.ctx(), hook.ID, failed)
+		if err != nil {
+			return replaceNotFound(err, errNoWebhook)
+		}
+		page.LeftFailed = len(found) > 0
 	}
 
 	title := "Webhook endpoint " + hook.Name

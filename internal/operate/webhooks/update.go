@@ -19,20 +19,26 @@ import (
 	"github.com/notifyq/notifyq/notifyqtype"
 )
 
+// Updated is the result of [Update].
+type Updated struct {
+	Endpoint  notifyqtype.WebhookEndpoint
+	Corrected bool // it has a new URL or new headers
+	Resent    int  // the pending deliveries that are therefore due now
+}
+
 // Update implements notifyq.WebhookEndpoints.Update.
-func Update(
-	ctx context.Context, c *action.Client, name string, s notifyqtype.WebhookSettings, op notifyqtype.Operation,
-) (notifyqtype.WebhookEndpoint, error) {
+func Update(ctx context.Context, c *action.Client, name string, s notifyqtype.WebhookSettings, op notifyqtype.Operation) (Updated, error) {
 	if s.Secret != "" {
-		return notifyqtype.WebhookEndpoint{}, action.Invalid("Secret", "can be set only when the endpoint is created")
+		return Updated{}, action.Invalid("Secret", "can be set only when the endpoint is created")
 	}
 
 	hasHeaders := s.Headers != nil
 	s, err := parseSettings(c, s)
 	if err != nil {
-		return notifyqtype.WebhookEndpoint{}, err
+		return Updated{}, err
 	}
 
+	var updated Updated
 	change := func(q store.Querier, endpoint *store.TenantEndpoint, entry *store.AuditRecord) error {
 		if s.Body != "" && s.Body != endpoint.Body {
 			return action.Invalid("Body", "cannot be changed after the endpoint is created")
@@ -52,10 +58,14 @@ func Update(
 		if err != nil {
 			return err
 		}
+
+		updated = Updated{Corrected: corrected}
 		if corrected {
-			if err := restartDeliveries(ctx, c, q, endpoint, entry); err != nil {
+			updated.Resent, err = restartDeliveries(ctx, c, q, endpoint)
+			if err != nil {
 				return err
 			}
+			entry.Details = entry.Details.WithCount("resent", updated.Resent)
 		}
 
 		if entry.Details == "" {
@@ -63,13 +73,13 @@ func Update(
 		}
 		return c.Store.SaveTenantEndpoint(ctx, q, endpoint)
 	}
-	updated, err := changeEndpoint(ctx, c, "update_webhook", name, op, change)
+	updated.Endpoint, err = changeEndpoint(ctx, c, "update_webhook", name, op, change)
 	if err != nil {
-		return notifyqtype.WebhookEndpoint{}, err
+		return Updated{}, err
 	}
 
 	if s.Events != nil {
-		warnOfFilter(ctx, c, "update webhook endpoint", updated.Events)
+		warnOfFilter(ctx, c, "update webhook endpoint", updated.Endpoint.Events)
 	}
 	return updated, nil
 }
@@ -127,7 +137,7 @@ func updateDestination(
 }
 
 // restartDeliveries ends the backoff of a corrected endpoint. With a new target, relays also forget its circuit and rate.
-func restartDeliveries(ctx context.Context, c *action.Client, q store.Querier, endpoint *store.TenantEndpoint, entry *store.AuditRecord) error {
+func restartDeliveries(ctx context.Context, c *action.Client, q store.Querier, endpoint *store.TenantEndpoint) (resent int, err error) {
 	endpoint.Target = uuid.NewString()
 	endpoint.SlowedDown = false
 	endpoint.Failures = 0
@@ -138,11 +148,6 @@ func restartDeliveries(ctx context.Context, c *action.Client, q store.Querier, e
 		Before: store.Cursor{At: EndOfLog},
 		Limit:  maxReplayedAtOnce,
 	}
-	replayed, _, err := replayPage(ctx, c, q, endpoint, pending)
-	if err != nil {
-		return err
-	}
-
-	entry.Details = entry.Details.WithCount("resent", replayed)
-	return nil
+	resent, _, err = replayPage(ctx, c, q, endpoint, pending)
+	return resent, err
 }
