@@ -102,7 +102,7 @@ func (r *request) message() notifyqtype.WebhookMessage {
 		Time:      r.At,
 		Secret:    r.secrets[len(r.secrets)-1],
 		Secrets:   slices.Clone(r.secrets),
-		Signature: strings.Join(r.header[signature.HeaderSignature], " "),
+		Signature: strings.Join(r.header[signature.HeaderSignature], " "), //nolint:staticcheck // the name keeps the standard's case
 		Body:      r.Body,
 	}
 }
