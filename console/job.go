@@ -82,6 +82,9 @@ func (p *jobPage) hasCause(codes ...notifyq.CauseCode) bool {
 // RedriveEffect describes what the "Redrive" button does.
 func (p *jobPage) RedriveEffect() string {
 	const requeues = "The job is requeued and its attempt count is reset."
+	if p.hasCause(notifyqtype.CauseAddressSuppressed) {
+		return "A worker cancels the job for good, unless its user has a new address."
+	}
 	if p.hasCause(notifyqtype.CauseAddressRefused, notifyqtype.CauseSuppressed) {
 		return requeues + " Its address is unblocked, and gets other messages again too."
 	}

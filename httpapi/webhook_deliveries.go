@@ -89,6 +89,7 @@ func newDeliveryDetails(delivery *notifyq.WebhookDelivery) api.WebhookDeliveryDe
 			DurationSeconds: attempt.Duration.Seconds(),
 			Error:           api.Text(attempt.Error),
 			Response:        api.Text(attempt.Response),
+			Interrupted:     attempt.Interrupted,
 		}
 	}
 	return body

@@ -48,7 +48,7 @@ type RefusedRequestPage struct {
 type ChangeRequestsParams struct {
 	Filter RequestFilter
 
-	// Until spares the requests that were refused at or after this time. A stop compares when they were written. Zero means now.
+	// Until spares the requests that were refused at or after this time. Zero means now. A stop refuses any other value.
 	Until time.Time
 
 	// DryRun counts without changing anything.
@@ -66,6 +66,7 @@ type ChangedRequests struct {
 	Until time.Time
 
 	// LostUsers counts the new users of discarded requests who are not stored, for example because their address is invalid.
+	// It includes stored users whose opt-out no worker has read.
 	LostUsers int
 
 	// These count what a stop has cancelled; see Cancelled.

@@ -83,6 +83,8 @@ func TestDiscardCountsLostUsersAndSparesWhatItHasNotCounted(t *testing.T) {
 
 	params.DryRun = false
 	params.Until = count.Until
+	_, err = a.queue.StopRequests(t.Context(), notifyq.ChangeRequestsParams{Filter: notifyq.RequestFilter{Group: "sale"}, Until: count.Until})
+	require.ErrorContains(t, err, "must not be set for a stop")
 	done, err := a.queue.DiscardRequests(t.Context(), params)
 	require.NoError(t, err)
 	require.Equal(t, count, done)

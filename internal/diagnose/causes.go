@@ -593,8 +593,8 @@ func (s *jobState) redriveAdvice(do string) Advice {
 	if !s.Redrivable() {
 		return s.sendAgainAdvice()
 	}
-	if s.cancelsRedrive() {
-		return removeBeforeRedrive
+	if s.outlastsRedrive() {
+		return s.removeBeforeRedrive()
 	}
 	return Advice{
 		Do:      do,

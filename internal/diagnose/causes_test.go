@@ -333,3 +333,13 @@ func TestCommandQuotesItsName(t *testing.T) {
 	require.Equal(t, "notifyq group resume -tenant 'a b' -- -sale", resumeGroup("a b", "-sale").Command)
 	require.Equal(t, "notifyq group resume -no-tenant 'spring sale'", resumeGroup("", "spring sale").Command)
 }
+
+func TestUsersJobWarnsThatARedriveMayCancelIt(t *testing.T) {
+	t.Parallel()
+	s := dueJob()
+	endedAs(notifyqtype.StatusFailed, notifyqtype.ReasonSuppressed)(s)
+	s.Job.User = "ann"
+	s.stop.Reason = notifyqtype.SuppressionComplaint
+
+	require.Contains(t, s.explain()[0].Do, "cancels it for good")
+}

@@ -106,7 +106,7 @@ func (s *snapshot) describeWaitingNotices(group store.NoticeGroup, subject strin
 		return text, "Look for notice.request_failed in the workers' logs. Ten failures refuse a request."
 	case group.Error != "":
 		return text + lastError, "Correct that cause. Workers try again within five minutes, and refuse a request after seven days. " +
-			"If the notices are no longer wanted, use notifyq requests stop."
+			"If the notices are no longer wanted, run notifyq requests stop with their -category."
 	}
 
 	return text, "Check for a backlog, or for users.task_failed in the workers' logs."

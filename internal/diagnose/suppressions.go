@@ -74,12 +74,18 @@ func (s *jobState) willBeStopped() bool {
 	return s.Job.Status == notifyqtype.StatusPending && !s.mayMove() && !s.waitsForPrimary()
 }
 
-// cancelsRedrive reports whether a worker would cancel the job after a redrive.
-func (s *jobState) cancelsRedrive() bool {
-	return s.stop.Reason != "" && !s.stop.Redrivable && !s.mayMove()
-}
+// outlastsRedrive reports whether a worker would cancel the job after a redrive, if it keeps its address.
+func (s *jobState) outlastsRedrive() bool { return s.stop.Reason != "" && !s.stop.Redrivable }
 
-var removeBeforeRedrive = Advice{Do: "Do not redrive the job while its address is suppressed. A worker would cancel it for good."}
+func (s *jobState) removeBeforeRedrive() Advice {
+	if s.mayMove() {
+		return Advice{
+			Do:      "Redrive the job only if its user has a new address, or the suppression is removed. Otherwise, a worker cancels it for good.",
+			Command: commandLine(s.Job.ID.String(), "redrive"),
+		}
+	}
+	return Advice{Do: "Do not redrive the job while its address is suppressed. A worker would cancel it for good."}
+}
 
 const notSentThere = " The job is not sent to that address unless the entry is removed."
 

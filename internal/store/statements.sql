@@ -2580,7 +2580,8 @@ select count(distinct (r.tenant, n.value ->> 'id'))
   from (
 select * from "notifyq".notice_requests r
  where r.ended_at < coalesce($4::timestamptz, 'infinity') and r.outcome = 'refused' and $1::text in (chr(10), r.tenant) and $2::text in ('', r.group_name) and $3::text in ('', r.category) order by r.ended_at offset 0) r, jsonb_array_elements(r.new_users) n
- where not exists (select from "notifyq".users u where u.tenant = r.tenant and u.id = n.value ->> 'id' order by u.tenant, u.id offset 0);
+ where not exists (select from "notifyq".users u where u.tenant = r.tenant and u.id = n.value ->> 'id' order by u.tenant, u.id offset 0)
+    or r.opt_outs_kept is not true and jsonb_contains(n.value, '{"preferences": [{"enabled": false}]}');
 
 -- name: store.countReportsSQL
 insert into "notifyq".report_counts as c (hour, shard, channel, expected, delivered, bounced, complained, soft_bounced, account_delivered, account_bounced, account_complained) select (extract(epoch from statement_timestamp())::bigint / 3600)::integer, $1::smallint, unnest($2::text[]) as channel, unnest($3::boolean[]) as expected, unnest($4::integer[]) as delivered, unnest($5::integer[]) as bounced, unnest($6::integer[]) as complained, unnest($7::integer[]) as soft_bounced, unnest($8::integer[]) as account_delivered, unnest($9::integer[]) as account_bounced, unnest($10::integer[]) as account_complained

@@ -87,7 +87,12 @@ func CancelMany(ctx context.Context, c *action.Client, p notifyqtype.CancelParam
 	// A whole group's cancellation covers its requests, but none follows a dry run that has counted nothing.
 	if !isWholeGroup(&p.Filter) || done.Count+done.InboxItems == 0 {
 		done.WaitingRequests = requests.Count
-		advice := c.DiagnosticReader().HowToStopRequests(ctx, filter.Tenant, p.Filter.Category, p.Filter.Group)
+		stop := p.Filter
+		if stop.User != "" || stop.Recipient != "" { // a command that is ready to paste would stop everybody's messages
+			stop = notifyqtype.ListParams{}
+		}
+
+		advice := c.DiagnosticReader().HowToStopRequests(ctx, filter.Tenant, stop.Category, stop.Group)
 		warn.Report(ctx, c.Log, "cancel", requests.Warning(advice))
 	}
 

@@ -111,6 +111,9 @@ func Stop(ctx context.Context, c *action.Client, p notifyqtype.ChangeRequestsPar
 		err := action.Invalid("Category", "is required without a group, because a stop also cancels all matching pending jobs")
 		return notifyqtype.ChangedRequests{}, err
 	}
+	if !p.Until.IsZero() {
+		return notifyqtype.ChangedRequests{}, action.Invalid("Until", "must not be set for a stop, which also cancels the jobs of later requests")
+	}
 
 	scope, err := prepare(ctx, c, p)
 	if err != nil {
@@ -132,7 +135,7 @@ func Stop(ctx context.Context, c *action.Client, p notifyqtype.ChangeRequestsPar
 	return done, nil
 }
 
-// cancelJobs cancels or counts the filter's pending jobs. It ignores p.Until, because workers may have created jobs since.
+// cancelJobs cancels or counts the filter's pending jobs.
 func cancelJobs(ctx context.Context, c *action.Client, p notifyqtype.ChangeRequestsParams, done *notifyqtype.ChangedRequests) error {
 	options := c.Options
 	options.WithoutRequestCount = p.DryRun // its warning would advise this stop

@@ -26,7 +26,7 @@ type ChangeRequests struct {
 	NoTenant bool     `json:"noTenant,omitempty" doc:"Include only the default tenant's requests"`
 	Category string   `json:"category,omitempty" minLength:"1" maxLength:"64" doc:"Filter by category"`
 	Group    string   `json:"group,omitempty" minLength:"1" maxLength:"255" doc:"Filter by one of the tenant's groups"`
-	Until    TimeText `json:"until,omitempty" doc:"Include only requests refused before this time. A stop compares when they were written"`
+	Until    TimeText `json:"until,omitempty" doc:"Include only requests refused before this time. A stop refuses it"`
 	DryRun   bool     `json:"dryRun,omitempty" doc:"Only count what would change"`
 	Reason   string   `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
 }
@@ -35,7 +35,7 @@ type ChangeRequests struct {
 type RequestsChanged struct {
 	_          struct{} `additionalProperties:"true"`
 	Count      int      `json:"count" minimum:"0" doc:"Number of notice requests that were changed or counted"`
-	Until      Time     `json:"until" doc:"Pass the value from a dry run to spare the requests that it has not counted"`
+	Until      Time     `json:"until" doc:"Pass the value from a dry run to a retry or a discard, to spare the requests that it has not counted"`
 	LostUsers  int      `json:"lostUsers" minimum:"0" doc:"For a discard, the number of the requests' new users who are not stored"`
 	Jobs       int      `json:"jobs" minimum:"0" doc:"For a stop, the number of pending jobs that were cancelled or counted"`
 	InboxItems int      `json:"inboxItems" minimum:"0" doc:"For the stop of a whole group, the number of scheduled and paused inbox items that were removed or counted"`
