@@ -34,7 +34,7 @@ select count(*) from gone`, "{end}", cancelEnding(
 ).ctes())
 
 // Codes and operators' reasons share a column, so a reason that looks like a code gets quotes.
-var quotedReasonSQL = `case when $4 = any('{` + strings.Join(jobtext.Codes(), ",") + `}'::text[]) then '"' || $4 || '"' else nullif($4, '') end`
+var quotedReasonSQL = `case when $4 in ('` + strings.Join(jobtext.Codes(), "', '") + `') then '"' || $4 || '"' else nullif($4, '') end`
 
 // cancelEnding ends jobs with the operator's reason, $4. private is the condition for hiding that reason from tenants.
 func cancelEnding(rows, private string) ending {

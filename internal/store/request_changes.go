@@ -71,7 +71,7 @@ var countLostUsersSQL = register(`
 select count(distinct (r.tenant, n.value ->> 'id'))
   from (` + refusedRequestsSQL + ` order by r.ended_at offset 0) r, jsonb_array_elements(r.new_users) n
  where not exists (select from @users u where u.tenant = r.tenant and u.id = n.value ->> 'id' order by u.tenant, u.id offset 0)
-    or r.opt_outs_kept is not true and jsonb_contains(n.value, '{"preferences": [{"enabled": false}]}')`)
+    or r.opt_outs_kept is not true and jsonb_contains(n.value -> 'preferences', jsonb_build_array(jsonb_build_object('enabled', false)))`)
 
 // CountLostUsers counts the new users of refused requests who are not stored, or whose opt-outs are not.
 func (s *Store) CountLostUsers(ctx context.Context, pool *pgxpool.Pool, scope RequestScope) (int, error) {

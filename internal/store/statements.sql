@@ -1030,7 +1030,7 @@ with mine as materialized (
     returning q.id as id, q.tenant as tenant, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, q.last_error as last_error, q.error_code as error_code, q.provider as provider
 ), outcome as (
     insert into "notifyq".notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, private_reason, last_error, error_code, provider)
-    select id, tenant, 5, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, case when $4 = any('{cancel_requested,category_limit,copied,digested,erased,fallback_started,fallback_unused,group_cancelled,payload_erased,read,replaced,retracted,skipped,suppressed,unreachable}'::text[]) then '"' || $4 || '"' else nullif($4, '') end, $7::boolean, last_error, error_code, provider
+    select id, tenant, 5, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, case when $4 in ('cancel_requested', 'category_limit', 'copied', 'digested', 'erased', 'fallback_started', 'fallback_unused', 'group_cancelled', 'payload_erased', 'read', 'replaced', 'retracted', 'skipped', 'suppressed', 'unreachable') then '"' || $4 || '"' else nullif($4, '') end, $7::boolean, last_error, error_code, provider
       from gone
 ), finished as (
     insert into "notifyq".finished_jobs (job_id, finished_at)
@@ -1052,7 +1052,7 @@ with shared_clock as materialized (select statement_timestamp() as now), mine as
      using mine where q.id = any(array[mine.id])
     returning q.id as id, q.tenant as tenant, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, q.last_error as last_error, q.error_code as error_code, q.provider as provider
 ), outcome_rows (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, private_reason, last_error, error_code, provider) as materialized (
-    select * from (select id, tenant, 5, (select now from shared_clock), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, case when $4 = any('{cancel_requested,category_limit,copied,digested,erased,fallback_started,fallback_unused,group_cancelled,payload_erased,read,replaced,retracted,skipped,suppressed,unreachable}'::text[]) then '"' || $4 || '"' else nullif($4, '') end, $7::boolean, last_error, error_code, provider
+    select * from (select id, tenant, 5, (select now from shared_clock), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, case when $4 in ('cancel_requested', 'category_limit', 'copied', 'digested', 'erased', 'fallback_started', 'fallback_unused', 'group_cancelled', 'payload_erased', 'read', 'replaced', 'retracted', 'skipped', 'suppressed', 'unreachable') then '"' || $4 || '"' else nullif($4, '') end, $7::boolean, last_error, error_code, provider
       from gone
 ) r (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, private_reason, last_error, error_code, provider)
 ), outcome as (
@@ -1086,7 +1086,7 @@ with gone as (
     returning q.id as id, q.tenant as tenant, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, q.last_error as last_error, q.error_code as error_code, q.provider as provider
 ), outcome as (
     insert into "notifyq".notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, private_reason, last_error, error_code, provider)
-    select id, tenant, 5, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, case when $4 = any('{cancel_requested,category_limit,copied,digested,erased,fallback_started,fallback_unused,group_cancelled,payload_erased,read,replaced,retracted,skipped,suppressed,unreachable}'::text[]) then '"' || $4 || '"' else nullif($4, '') end, $2::text is null, last_error, error_code, provider
+    select id, tenant, 5, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, case when $4 in ('cancel_requested', 'category_limit', 'copied', 'digested', 'erased', 'fallback_started', 'fallback_unused', 'group_cancelled', 'payload_erased', 'read', 'replaced', 'retracted', 'skipped', 'suppressed', 'unreachable') then '"' || $4 || '"' else nullif($4, '') end, $2::text is null, last_error, error_code, provider
       from gone
 ), finished as (
     insert into "notifyq".finished_jobs (job_id, finished_at)
@@ -1106,7 +1106,7 @@ with shared_clock as materialized (select statement_timestamp() as now), gone as
      where q.id = $1::uuid and q.status + 0 in (0) and ($2::text is null or q.tenant = $2)
     returning q.id as id, q.tenant as tenant, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, q.last_error as last_error, q.error_code as error_code, q.provider as provider
 ), outcome_rows (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, private_reason, last_error, error_code, provider) as materialized (
-    select * from (select id, tenant, 5, (select now from shared_clock), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, case when $4 = any('{cancel_requested,category_limit,copied,digested,erased,fallback_started,fallback_unused,group_cancelled,payload_erased,read,replaced,retracted,skipped,suppressed,unreachable}'::text[]) then '"' || $4 || '"' else nullif($4, '') end, $2::text is null, last_error, error_code, provider
+    select * from (select id, tenant, 5, (select now from shared_clock), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, case when $4 in ('cancel_requested', 'category_limit', 'copied', 'digested', 'erased', 'fallback_started', 'fallback_unused', 'group_cancelled', 'payload_erased', 'read', 'replaced', 'retracted', 'skipped', 'suppressed', 'unreachable') then '"' || $4 || '"' else nullif($4, '') end, $2::text is null, last_error, error_code, provider
       from gone
 ) r (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, private_reason, last_error, error_code, provider)
 ), outcome as (
@@ -2581,7 +2581,7 @@ select count(distinct (r.tenant, n.value ->> 'id'))
 select * from "notifyq".notice_requests r
  where r.ended_at < coalesce($4::timestamptz, 'infinity') and r.outcome = 'refused' and $1::text in (chr(10), r.tenant) and $2::text in ('', r.group_name) and $3::text in ('', r.category) order by r.ended_at offset 0) r, jsonb_array_elements(r.new_users) n
  where not exists (select from "notifyq".users u where u.tenant = r.tenant and u.id = n.value ->> 'id' order by u.tenant, u.id offset 0)
-    or r.opt_outs_kept is not true and jsonb_contains(n.value, '{"preferences": [{"enabled": false}]}');
+    or r.opt_outs_kept is not true and jsonb_contains(n.value -> 'preferences', jsonb_build_array(jsonb_build_object('enabled', false)));
 
 -- name: store.countReportsSQL
 insert into "notifyq".report_counts as c (hour, shard, channel, expected, delivered, bounced, complained, soft_bounced, account_delivered, account_bounced, account_complained) select (extract(epoch from statement_timestamp())::bigint / 3600)::integer, $1::smallint, unnest($2::text[]) as channel, unnest($3::boolean[]) as expected, unnest($4::integer[]) as delivered, unnest($5::integer[]) as bounced, unnest($6::integer[]) as complained, unnest($7::integer[]) as soft_bounced, unnest($8::integer[]) as account_delivered, unnest($9::integer[]) as account_bounced, unnest($10::integer[]) as account_complained

@@ -101,7 +101,8 @@ func TestEveryCommandHasHelpWithAnExampleThatWorks(t *testing.T) {
 			"POST /replay": `{"sent":{"applied":1}}`, "POST /copy/release": `{"released":true}`,
 			"PUT /tenants/acme/senders": `{}`, "PUT /channels/SMS/budget": `{}`, "GET /users": `{"items":[]}`,
 			"PATCH /tenants/acme/limits": `{}`, "POST /suppressions/search": `{"items":[]}`,
-			"POST /notifications": `{}`, "POST /events/retry": `{}`, "GET /notifications/" + jobID + "/history": `{}`,
+			"POST /notice-requests/discard": `{"count":1}`,
+			"POST /notifications":           `{}`, "POST /events/retry": `{}`, "GET /notifications/" + jobID + "/history": `{}`,
 		} {
 			api.then(route, response)
 		}
