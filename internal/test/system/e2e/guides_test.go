@@ -71,6 +71,7 @@ func followGuides(t *testing.T, smtpURL string, log, mail *output) (base, key st
 	require.NoError(t, os.MkdirAll(filepath.Join(home, "go", "bin"), 0o700))
 	signUp := strings.Join(signUpBlocks(t, "sh"), "") // it has its own tests
 	service := strings.Replace(commandsOf(t, "run-service.md", "## Start the API and a worker"), signUp, "", 1)
+	service = regexp.MustCompile(`(?m)^notifyq requests stop .*\n`).ReplaceAllString(service, "") // the CLI's tests run it on waiting requests
 	commands := strings.NewReplacer(
 		"postgres://notifyq:password@db.example.com/notifyq", "'"+dbtest.NewDatabase(t)+"'", "smtp://user:password@mail.example.com:587", smtpURL,
 		" notifyq-api &", " CATEGORIES_FILE=templates/categories.json notifyq-api &",
