@@ -45,6 +45,7 @@ func noticeRequestRoutes() []route.Route {
 		Scope:     auth.ScopeOperate,
 		Body:      route.JSON[api.ChangeRequests](`{"category": "welcome", "reason": "the template is fixed"}`),
 		Successes: route.OK[api.RequestsChanged]("The result of the operation"),
+		Problems:  []int{http.StatusConflict},
 		Serve:     retryRequests,
 		Slow:      true,
 	}, {
@@ -60,6 +61,7 @@ func noticeRequestRoutes() []route.Route {
 		Scope:     auth.ScopeOperate,
 		Body:      route.JSON[api.ChangeRequests](`{"category": "welcome", "dryRun": true}`),
 		Successes: route.OK[api.RequestsChanged]("The result of the operation"),
+		Problems:  []int{http.StatusConflict},
 		Serve:     discardRequests,
 		Slow:      true,
 	}, {
@@ -75,6 +77,7 @@ func noticeRequestRoutes() []route.Route {
 		Scope:     auth.ScopeOperate,
 		Body:      route.JSON[api.ChangeRequests](`{"category": "news", "dryRun": true}`),
 		Successes: route.OK[api.RequestsChanged]("The result of the operation"),
+		Problems:  []int{http.StatusConflict},
 		Serve:     stopRequests,
 		Slow:      true,
 	}}

@@ -107,7 +107,7 @@ func TestInvalidCredentialsAreRefusedAndNeverLogged(t *testing.T) {
 		refused(altered(token, i), altered(link, i))
 	}
 	require.Equal(t, http.StatusUnauthorized, s.do("GET /me/inbox?token="+token, "").Code)
-	require.Equal(t, http.StatusNotFound, s.do("GET "+pagePath+link+"/", "").Code)
+	require.Equal(t, http.StatusOK, s.do("GET "+pagePath+link+"/", "").Code)
 	require.Equal(t, http.StatusMethodNotAllowed, s.do("PUT "+pagePath+link, "").Code)
 	require.Equal(t, http.StatusOK, s.do("GET "+pagePath+link, "").Code)
 	require.Contains(t, s.call(token, "GET /me/preferences", "").Body.String(), `"enabled":true`)

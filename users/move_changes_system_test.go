@@ -50,6 +50,10 @@ func tenantChanges() map[string][]any {
 		"notifyq.Client.StartRedrive":   {notifyq.StartRedriveParams{}},
 		"notifyq.Client.StoreContent":   {"logo"},
 
+		"notifyq.Client.DiscardRequests": {notifyq.ChangeRequestsParams{}},
+		"notifyq.Client.RetryRequests":   {notifyq.ChangeRequestsParams{}},
+		"notifyq.Client.StopRequests":    {notifyq.ChangeRequestsParams{Filter: notifyq.RequestFilter{Category: "news"}}},
+
 		"notifyq.Group.Cancel":    {},
 		"notifyq.Group.Pause":     {},
 		"notifyq.Group.Resume":    {},
@@ -102,8 +106,8 @@ var otherMethods = map[string][]string{
 	"notifyq.Client": {
 		// These change nothing of a tenant.
 		`Attempts AuditLog ChannelStates Deliverability Endpoints Explain Failures Get GetByKey GetPurge GetRedrive Health Holds JobEvents
-		 List ListBlocked ListByKey ListByKeyPrefix ListGroups ListParked NormalizeRecipient Operations Outcomes PayloadLimit
-		 RecipientTagger Redrives Reports Reveal Stats Tenants Usage Wake WithWarnings Workers`,
+		 List ListBlocked ListByKey ListByKeyPrefix ListGroups ListParked ListRefusedRequests NormalizeRecipient Operations Outcomes
+		 PayloadLimit RecipientTagger Redrives Reports Reveal Stats Tenants Usage Wake WithWarnings Workers`,
 		// These return one of the other types.
 		`ForTenant Group Limits Policies Suppressions TenantKeys TenantSenders WebhookEndpoints`,
 		// These cannot name a tenant.
