@@ -23,11 +23,13 @@ const (
 	// freeOverloads is that limit for a 502 or 503. It is lower, because a 502 can follow a request that was handled.
 	freeOverloads = 5
 
+	// fullPressure is how many more new events an endpoint must refuse than it accepts, before it gets a rate.
 	fullPressure = 8
 	// tellingRefusals is how many refusals of an event say something about the rate.
 	tellingRefusals = 2
 	// uselessSlowdown is the factor by which a rate may fall without pressure.
-	uselessSlowdown    = 4
+	uselessSlowdown = 4
+	// longestOverloadGap is the time between two requests at the lowest rate that 502 and 503 may set.
 	longestOverloadGap = 2 * time.Second
 )
 
@@ -43,7 +45,8 @@ func (r Result) isOverload() bool {
 	return r.Status == http.StatusBadGateway || r.Status == http.StatusServiceUnavailable
 }
 
-// isRefusal reports whether an event is retried as countThrottle says. In a test with simulated time, a 503 is any failure.
+// isRefusal reports whether an event is retried as countThrottle says. notifyqtest.RunDue cannot wait for a rate, so a 502
+// or 503 is an ordinary failure there.
 func (e *endpoint) isRefusal(event *Event, result Result) bool {
 	if result.isOverload() {
 		return event.Throttles < freeOverloads && !e.capacity.staysClosed

@@ -34,12 +34,12 @@ const (
 	// minBlackout is longer than the refusals at the end of a one-second window.
 	minBlackout = 2 * time.Second
 	// A receiver without a burst accepts one of many simultaneous requests, whatever its limit. From a rate of 1, one collision with another
-	// relay would end the search far too low. A rate therefore begins at firstRate, unless the receiver makes each 429 cost a pause.
+	// relay would end the search far too low. A rate therefore begins at firstRate, unless the receiver makes each refusal cost a pause.
 	firstRate = 10
 	// A 429 is no failure of an endpoint that has accepted an event within acceptsFor.
 	acceptsFor = time.Minute
 
-	// pacingLease outlasts the time from one 429 to the next while a rate is at the receiver's limit.
+	// pacingLease outlasts the time from one refusal to the next while a rate is at the receiver's limit.
 	pacingLease = 15 * time.Second
 	// pacingInterval lets the endpoints that need a lease share a statement.
 	pacingInterval = 50 * time.Millisecond

@@ -399,7 +399,7 @@ func (s *Store) PruneContents(
 	if err != nil {
 		return Pruned{}, err
 	}
-	if isLoading || origin.Holds() && time.Since(origin.CopiedAt) < longestRestore {
+	if isLoading || (origin.Holds() && time.Since(origin.CopiedAt) < longestRestore) {
 		return Pruned{}, nil
 	}
 

@@ -90,7 +90,7 @@ var errRequestsUnreadable = errors.New("the role cannot read notice_requests")
 
 // MayNotCountRequests reports whether an error of CountWaitingRequests is due to the role's privileges.
 func MayNotCountRequests(err error) bool {
-	return errors.Is(err, errRequestsUnreadable) || Code(err) == noPrivilegeCode
+	return errors.Is(err, errRequestsUnreadable) || LacksPrivilege(err)
 }
 
 // CountWaitingRequests returns an error for a role that cannot read the requests, unless their table is unused.
